@@ -5,10 +5,14 @@ reports and decides (trial.py, progress.py). Only its decisions are commands in 
 store continues from the last one.
 
     driver.py     runs on every node: sends the reports, and on the leader commits each step
+    _commands.py  turns a step into a command, an audit event and a log line
     report.py     builds one node's report; holders.py finds the pods that have the version on trial
     observer.py   lists pods and workloads in Kubernetes; health.py judges the pods by their status
     trial.py      joins the reports with that status; progress.py admits the next wave, or undoes the canary
-    startup.py    decides the last stage, for pods that read at startup, with first_pods.py and updates.py
+    _seen.py      has the inputs of one decision; _undo.py has the result that blames a pod
+    _failures.py  decides which reported failures count against the version
+    startup.py    decides the last stage, for pods that read at startup; updates.py follows each restart
+    _vacancies.py chooses the workloads that get a first pod; first_pods.py follows each such pod
     _pause.py     keeps a paused canary at its first pods
     _suspects.py  finds what else may have caused the failure for which a version is undone
     cut_off.py    holds a canary for a pod without a connection; podless.py finds workloads whose pod is to come

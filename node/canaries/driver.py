@@ -9,17 +9,20 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import Any, Final
 
+from node.canaries._commands import audited_command as audited_command  # noqa: PLC0414  # it is released here
+from node.canaries._commands import log_step
+from node.canaries._seen import Seen
+from node.canaries._undo import Undo
 from node.canaries.cut_off import connected_pods, digests_of
 from node.canaries.health import Listing
 from node.canaries.holders import holdings, merge_holdings
 from node.canaries.observer import PodObserver
 from node.canaries.progress import Admission, Rollback
 from node.canaries.report import CanaryReport, build_report, departures, encode_report, parse_report
-from node.canaries.startup import WorkloadStep
 from node.canaries.trial import Step, Trial
 from node.certificates.trials import TrialChecker
 from node.clock import Clock
-from node.committer import AuditEvent, Committer
+from node.committer import Committer
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Retry
@@ -30,8 +33,7 @@ from node.raft.node import RaftNode
 from node.rotations.census import Pod
 from node.staleness import current_members
 from node.store import commands
-from node.store.canary import FirstPod, Wave
-from node.store.commands import one_line
+from node.store.canary import Wave
 from node.store.overlap import is_live
 from node.store.records import Record
 from node.store.store import Store
@@ -194,7 +196,11 @@ class CanaryDriver:
         oldest_first: list[Record] = []
         paused: list[Record] = []
         for _, record in sorted(by_age.items()):
-            (paused if record.trying and record.trying.is_paused else oldest_first).append(record)
+            # A pause can last for days, so it must not take the turn of a canary that would end by itself.
+            if record.trying is not None and record.trying.is_paused:
+                paused.append(record)
+            else:
+                oldest_first.append(record)
         # A node of 0.2.0 reports on the oldest only, and a canary without its report would be undone.
         reserved = _reserved_canaries(oldest_first) if self._store.level >= Level.MARKS else []
         return oldest_first[:MAX_ACTIVE_CANARIES] + reserved + _observed_pauses(paused)
@@ -284,22 +290,23 @@ class CanaryDriver:
         pods = _NO_PODS if self._observer is None else self._observer.latest(record, trial.candidates)
         if len(pods.pods) > RECEIPTS_PER_TURN:
             await asyncio.sleep(DECISION_PAUSE_SECONDS)
-        restarts = self._store.level >= Level.APPLICATIONS
-        together = self._store.level >= Level.EVIDENCE
         has_first_pods = self._store.level >= Level.FIRST_PODS
         replicas = self._observer.replicas(record) if self._observer and has_first_pods else None
-        step = trial.decide(
-            record,
-            reports,
-            pods,
-            self._clock.now(),
-            restarts=restarts,
-            together=together,
+        seen = Seen(
+            record=record,
+            by_node=reports,
+            listing=pods,
+            now=self._clock.now(),
+            may_restart=self._store.level >= Level.APPLICATIONS,
+            may_restart_together=self._store.level >= Level.EVIDENCE,
             replicas=replicas,
-            changes=self._changes.get(record.name),
             connected=connected,
+            changes=self._changes.get(record.name),
         )
-        return trial.with_suspects(record, step, pods, self._secrets_of) if isinstance(step, Rollback) else step
+        step = trial.next_step(seen)
+        if isinstance(step, Undo):
+            return trial.explain(record, step, pods, self._secrets_of)
+        return step
 
     def _secrets_of(self, pod: Pod) -> list[Record]:
         """Return the secrets that a pod names, and the first ones of its namespace."""
@@ -330,80 +337,4 @@ class CanaryDriver:
             self._remember_pass(record)
         result = await self._committer.commit(command, event)
         if result.ok:
-            _log_step(record, step)
-
-
-def audited_command(
-    step: Step, record: Record, origin: commands.Origin, level: int
-) -> tuple[commands.Command, AuditEvent]:
-    """Build the command for a step of the canary of `record`, and its audit event.
-
-    `level` is the store's level. Below MARKS, the store cannot record that a version went to all pods untried.
-    """
-    if isinstance(step, Rollback):
-        undo = commands.Undo(name=record.name, if_version=record.version, why=one_line(step.why), **origin)
-        return undo, AuditEvent("canary.undo", {"reason": undo.why})
-    first_pods, last = (step.first_pods, step.last) if isinstance(step, WorkloadStep) else (None, None)
-    step = step.admission if isinstance(step, WorkloadStep) else step
-    has_evidence = level >= Level.EVIDENCE
-    admit = commands.Admit(
-        name=record.name,
-        index=record.index,
-        wave=step.wave,
-        pod=step.pod,
-        bound=step.bound,
-        untried=step.untried and level >= Level.MARKS,
-        account=step.account,
-        restart_stage=step.restart_stage,
-        tried=step.tried and has_evidence,
-        skipped=step.skipped if has_evidence else None,
-        first_pods=first_pods,
-        last=last,
-        **origin,
-    )
-    fields: dict[str, Any] = {"wave": int(step.wave), "pod": step.pod or None}
-    if step.untried:
-        fields["untried"] = True
-    if step.account:
-        fields["serviceaccount"] = step.account
-    if step.restart_stage:
-        fields["restart_stage"] = step.restart_stage
-    if step.skipped:
-        fields["skipped"] = [f"{workload}: {reason}" for workload, reason in step.skipped]
-    if changes := _first_pod_changes(record, first_pods):
-        fields["first_pods"] = changes
-    return admit, AuditEvent("canary.admit", fields)
-
-
-def _first_pod_changes(record: Record, first_pods: Iterable[FirstPod] | None) -> list[str]:
-    """Describe the step of each workload whose entry differs from the stored one."""
-    stored = record.trying.first_pods if record.trying else ()
-    return [f"{first.workload}: {_describe_first_pod(first)}" for first in first_pods or () if first not in stored]
-
-
-def _describe_first_pod(first: FirstPod) -> str:
-    if first.evict:
-        return f"{'restart' if first.awaits_restart else 'evict'} {first.evict}"
-    return first.outcome or (f"admit {first.uid}" if first.uid else "vacant")
-
-
-def _log_step(record: Record, step: Step) -> None:
-    """Log a committed step of a canary: a rollback, or the admission of a service account's new pods, of all pods
-    without a test, or of a wave.
-    """
-    if isinstance(step, Rollback):
-        log.warning("version %d of %s was undone: %s", record.version, record.name, step.why)
-    elif isinstance(step, WorkloadStep):
-        stage = "paused" if step.last is None else f"restart stage all, except {len(step.last)}"
-        changes = _first_pod_changes(record, step.first_pods) or [stage]
-        log.info("version %d of %s: %s", record.version, record.name, "; ".join(changes))
-    elif step.account and step.restart_stage != "all":
-        log.info("version %d of %s: new pods of %s start with it", record.version, record.name, step.account)
-    elif step.restart_stage:
-        log.info("version %d of %s: restart stage %s", record.version, record.name, step.restart_stage)
-    elif step.untried:
-        log.warning(
-            "version %d of %s goes to all pods without a canary: no pod could test it", record.version, record.name
-        )
-    else:
-        log.info("version %d of %s: wave %d %s", record.version, record.name, step.wave, step.pod)
+            log_step(record, step)

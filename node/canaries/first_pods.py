@@ -130,23 +130,37 @@ class FirstPodWatch:
         return self._observe(first, pod, view, idle_seconds)
 
     def advance_paused(self, first: FirstPod, view: WorkloadView, now: float) -> FirstPod:
-        """Do `advance` for a paused canary."""
+        """Do `advance` for a paused canary, which keeps its pod for as long as that exists."""
         pod = view.pod(first.uid)
         idle_seconds = self._idle_seconds(first, view, now)
-        if pod is not None and not is_leaving(pod):
-            result = first if first.outcome else self._observe(first, pod, view, idle_seconds)
-        elif first.steps > MAX_STEPS:
-            result = first._replace(uid="", evict="", evict_uid="", outcome="waived")
-        elif first.uid:  # steps are counted since the last pass, so that any number of deployments can follow
-            result = self._fill(first._replace(uid="", outcome="", steps=0 if first.outcome else first.steps), view, 0)
-        elif first.awaits_restart and not _has_new_pod(first, view):
-            self.phase = Phase.NOT_RESTARTED
-            result = first
-        elif first.awaits_restart and not _candidates(first, view):  # its new pods did not wait for their admission
-            result = first._replace(evict="", outcome="waived")
+        if pod is None or is_leaving(pod):
+            result = self._fill_during_pause(first, view, idle_seconds)
+        elif first.is_awaited:
+            result = self._observe(first, pod, view, idle_seconds)
         else:
-            result = self._fill(first, view, idle_seconds)
-        return first if isinstance(result, Rollback) else result
+            result = first
+        if isinstance(result, Rollback):
+            return first  # a time limit has passed, and a pause has none
+        return result
+
+    def _fill_during_pause(self, first: FirstPod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
+        """Find a first pod for a workload that has had none yet, or has lost it."""
+        if first.steps > MAX_STEPS:
+            # Its pods keep being deleted. That is not the value's fault, so the pause does without this workload.
+            return first._replace(uid="", evict="", evict_uid="", outcome="waived")
+        if first.uid:
+            # The admitted pod is gone. Steps count from the last pass, so that any number of deployments can follow.
+            steps = first.steps if first.is_awaited else 0
+            vacancy = first._replace(uid="", outcome="", steps=steps)
+            return self._fill(vacancy, view, idle_seconds=0.0)
+        if first.awaits_restart:
+            if not _has_new_pod(first, view):
+                self.phase = Phase.NOT_RESTARTED
+                return first
+            if not _candidates(first, view):
+                # Its new pods did not wait for their admission, and have started with the previous version.
+                return first._replace(evict="", outcome="waived")
+        return self._fill(first, view, idle_seconds)
 
     def _idle_seconds(self, first: FirstPod, view: WorkloadView, now: float) -> float:
         pods = {(each.uid, each.scheduled, _has_started(each)) for each in view.pods}
@@ -196,7 +210,10 @@ class FirstPodWatch:
     def _make_room(self, first: FirstPod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
         """Name the pod to evict. A second one is named only after the workload has replaced the last."""
         may_evict = view.is_calm or (not first.steps and idle_seconds >= CALM_SECONDS)
-        if candidates := view.stuck or (view.replaceable if may_evict and view.can_spare_pod else []):
+        candidates = view.stuck  # such a pod serves nothing, so it can always be spared
+        if not candidates and may_evict and view.can_spare_pod:
+            candidates = view.replaceable
+        if candidates:
             pod = min(candidates, key=_eviction_order)
             return first._replace(evict=pod.name, evict_uid=pod.uid, steps=first.steps + 1)
         if view.replicas is not None and view.replicas.obstacle is not None:

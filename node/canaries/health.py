@@ -156,6 +156,8 @@ class PodHealth:
         """The state of each listed holder."""
         self.failure = ""
         """The first pod that has failed, and why."""
+        self.failed_pod = ""
+        """That pod, as namespace/name."""
 
     @property
     def holders(self) -> set[str]:
@@ -203,6 +205,7 @@ class PodHealth:
                     self._baselines[pod.uid].reset(status)
                 elif why and not self.failure:
                     self.failure = f"{pod.full_name}: {why}"
+                    self.failed_pod = pod.full_name
                 continue
             # The comparison comes first, because admission_index computes a hash, and most pods never change.
             present = _Baseline(status.ready, status.crashes, is_new=status.is_starting and not status.running)

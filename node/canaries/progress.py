@@ -26,6 +26,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from node.canaries._undo import Undo
 from node.canaries.report import CanaryReport, Departure, DepartureKind, EligiblePod, quarter_bound
 from node.model import evidence as model
 from node.store.canary import MAX_PODS, Canary, RestartStage, Skipped, Wave
@@ -118,6 +119,13 @@ class CanaryProgress:
     def decide(
         self, record: Record, by_node: Mapping[str, CanaryReport | None], now: float, evidence: Evidence = NO_EVIDENCE
     ) -> Admission | Rollback | None:
+        """Return the result of `next_step` in its released form."""
+        step = self.next_step(record, by_node, now, evidence)
+        return Rollback(step.why) if isinstance(step, Undo) else step
+
+    def next_step(
+        self, record: Record, by_node: Mapping[str, CanaryReport | None], now: float, evidence: Evidence = NO_EVIDENCE
+    ) -> Admission | Undo | None:
         """Return the next step of the canary of `record`, or None to wait; see the table above.
 
         `by_node` has an entry for every store node that must report, with None if it has not."""
@@ -134,13 +142,13 @@ class CanaryProgress:
         self._track_departures(reports, evidence)
         for report in reports:
             if report.failure_message:
-                return Rollback(report.failure_message)
+                return Undo.from_report(report)
         if all_reported and not any(report.admitted_count for report in reports):
             return self._decide_vacant(canary, reports, now, evidence)
         # Time out only while something is missing: a node's report, or the health of an admitted pod.
         is_overdue = now - self._progress_at >= PROGRESS_TIMEOUT_SECONDS and not canary.is_paused
         if is_overdue and (not all_reported or self._waiting_since):
-            return Rollback(_timeout_reason(by_node, reports))
+            return _undo_for_timeout(by_node, reports)
         if not all_reported:
             return None
         self._vacant_since = None
@@ -205,7 +213,7 @@ class CanaryProgress:
 
     def _decide_vacant(
         self, canary: Canary, reports: list[CanaryReport], now: float, evidence: Evidence
-    ) -> Admission | Rollback | None:
+    ) -> Admission | Undo | None:
         """Decide while no pod is in the canary, because none has been admitted yet or all have dropped out.
 
         Pods that have dropped out first get time to reconnect. Unless the version is blamed, another pod follows."""
@@ -227,33 +235,37 @@ class CanaryProgress:
             if lost_but_ready and vacant_seconds < NOT_READY_SECONDS:
                 return None
             # A pause outlasts the nodes' memory of why a pod has left.
-            is_unexplained = not kinds and not (canary.pause and canary.wave == Wave.ONE_POD)
-            if rollback := self._blame_version(canary, vanished=DepartureKind.LOST in kinds or is_unexplained):
-                return rollback
+            may_be_forgotten = bool(canary.pause) and canary.wave == Wave.ONE_POD
+            is_unexplained = not kinds and not may_be_forgotten
+            undo = self._blame_version(canary, vanished=DepartureKind.LOST in kinds or is_unexplained)
+            if undo is not None:
+                return undo
         if vacant_seconds < NO_POD_SECONDS and _has_only_pods_with_problems(reports):
             return None  # they may be starting, and a failure proves nothing until they have been healthy
         if successor := _admit_successor(canary, reports, evidence.not_ready):
             return successor
         if canary.is_paused:
+            # This only tells trial.py that the wave expects no pod. A paused canary does not end by itself.
             return Admission(Wave.OVER) if vacant_seconds >= NO_POD_SECONDS else None
         return self._decide_without_successor(vacant_seconds)
 
-    def _blame_version(self, canary: Canary, vanished: bool) -> Rollback | None:
+    def _blame_version(self, canary: Canary, vanished: bool) -> Undo | None:
         """Return a rollback if the version may have killed the pods that had it, so that no other pod gets it.
 
         `vanished` means that an admitted pod has disappeared without a goodbye."""
         if vanished and canary.wave > Wave.ONE_POD:
-            return Rollback("all pods in the canary are gone")
+            return Undo("all pods in the canary are gone")
         if vanished and self._was_tried:
-            return Rollback(f"{canary.first}, which was in the canary, is gone")
+            return Undo(f"{canary.first}, which was in the canary, is gone", canary.first)
         suspects = self._departed_pods(DepartureKind.UNREACHABLE)
         if len(suspects) >= MAX_UNREACHABLE_PODS:
-            return Rollback(
-                f"{suspects[-1]}, like a pod before it, stopped responding with this version and terminated"
+            return Undo(
+                f"{suspects[-1]}, like a pod before it, stopped responding with this version and terminated",
+                suspects[-1],
             )
         return None
 
-    def _decide_without_successor(self, vacant_seconds: float) -> Admission | Rollback | None:
+    def _decide_without_successor(self, vacant_seconds: float) -> Admission | Undo | None:
         """Decide while no pod can try the version: wait, and then end the canary.
 
         The wait is long if pods were shut down, because they may be replaced. The canary is rolled back if no wave has
@@ -263,9 +275,9 @@ class CanaryProgress:
             return None
         doubtful = self._departed_pods(DepartureKind.UNCONFIRMED, DepartureKind.UNREACHABLE)
         if doubtful and not self._has_passed_wave:
-            return Rollback(
-                f"{doubtful[-1]}, which was in the canary, terminated before it was healthy, and no pod has replaced it"
-            )
+            pod = doubtful[-1]
+            why = f"{pod}, which was in the canary, terminated before it was healthy, and no pod has replaced it"
+            return Undo(why, pod)
         return Admission(Wave.OVER, untried=not self._has_passed_wave)
 
 
@@ -300,11 +312,12 @@ def _next_wave(canary: Canary, reports: list[CanaryReport]) -> Admission:
     return Admission(Wave.ALL_PODS)
 
 
-def _timeout_reason(by_node: Mapping[str, CanaryReport | None], reports: list[CanaryReport]) -> str:
+def _undo_for_timeout(by_node: Mapping[str, CanaryReport | None], reports: list[CanaryReport]) -> Undo:
     """Name the pod, or else the store node, that a wave has waited for too long. `reports` are the current ones."""
     for report in reports:
         if report.oldest_waiting:
             minutes = PROGRESS_TIMEOUT_SECONDS / 60
-            return f"{report.oldest_waiting.description} {_sentences.NOT_REPORTED} healthy within {minutes:g} minutes"
+            why = f"{report.oldest_waiting.description} {_sentences.NOT_REPORTED} healthy within {minutes:g} minutes"
+            return Undo(why, report.oldest_waiting.pod)
     silent_node = next((node for node, report in by_node.items() if report not in reports), "")
-    return f"{silent_node} has not reported the health of its pods"
+    return Undo(f"{silent_node} has not reported the health of its pods")

@@ -1,6 +1,6 @@
 """Decides the last stage of a canary: pods that read the secret only at startup. Pure.
 
-1. One workload tries the version in one pod (first_pods.py). Once that has passed, each other workload does.
+1. One workload tries the version in one pod (_vacancies.py). Once that has passed, each other workload does.
 2. If no workload can spare a pod, the leader admits one service account instead. safe-control restarts one of its
    workloads, and all its new pods start with the version.
 3. The leader admits all service accounts, and the workloads restart together. Those that stop their only pod go last.
@@ -24,11 +24,12 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from node.canaries import updates
-from node.canaries.first_pods import MAX_STEPS, FirstPodWatch, WorkloadView, open_vacancy
+from node.canaries._vacancies import Vacancies, awaits_first_pod, has_passed_first_pod
+from node.canaries.first_pods import WorkloadView
 from node.canaries.health import HolderState, Listing, PodHealth
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Admission, Rollback
 from node.canaries.readers import Readers
-from node.canaries.replicas import MIN_READY_PODS, Replicas
+from node.canaries.replicas import Replicas
 from node.canaries.report import CanaryReport
 from node.canaries.updates import Phase, Update, is_leaving
 from node.model.evidence import PodFacts, proof_of
@@ -42,7 +43,6 @@ RECOVERY_SECONDS: Final = 60.0
 """How long the canary waits for an unhealthy workload, which may just be recovering from the last undone version."""
 MAX_BLOCKING_PODS: Final = 10
 """How many of the pods that a StatefulSet waits for are named."""
-_WITHOUT_NEW_PODS: Final = (Phase.GONE, Phase.PAUSED)
 
 
 @dataclass(frozen=True)
@@ -104,12 +104,8 @@ class StartupStage:
         """The workloads that take part, by namespace/Kind/name."""
         self._confirmed: set[str] = set()
         """Those that keep taking part while they have no connected pod."""
-        self._views: dict[str, WorkloadView] = {}
-        """The workloads that take part, as of the last list. Empty below the storage level FIRST_PODS."""
-        self._watches: dict[str, FirstPodWatch] = {}
+        self._vacancies = Vacancies(self.updates, self._rank)
         self._bystanders: Set[str] = frozenset()
-        self._staying: Set[str] = frozenset()
-        """The UIDs of the listed pods that are not terminating."""
         self._began: float | None = None
         self._progress: object = None
         """The admissions and the phases of the admitted workloads, as last seen. Only compared for equality."""
@@ -156,10 +152,10 @@ class StartupStage:
         readers: Readers | None = None,
     ) -> None:
         """Take in what first pods need. Call it after `follow`, if the storage level has them."""
-        self._staying = {pod.uid for pod in listing.pods if not is_leaving(pod)}
+        self._vacancies.staying = {pod.uid for pod in listing.pods if not is_leaving(pod)}
         states = _startup_states(health)
         connected = {uid for report in reports for uid in report.restartable or ()}
-        self._views = {
+        self._vacancies.views = {
             name: WorkloadView(update.pods, replicas.get(name), states, connected, listing.kept, readers)
             for name, update in self.updates.items()
         }
@@ -169,133 +165,58 @@ class StartupStage:
         self._bystanders = workloads
         for name in () if are_awaited else workloads:
             self.updates.pop(name, None)
-            self._views.pop(name, None)
+            self._vacancies.views.pop(name, None)
             self._confirmed.discard(name)
 
     def waiting_for(self, canary: Canary) -> dict[str, Phase]:
         """Return the phase of each workload whose first pod is awaited, and of those that go last."""
-        awaited = (first.workload for first in canary.first_pods if not first.outcome)
-        phases = {name: self._watches[name].phase for name in awaited if name in self._watches}
-        return phases | dict.fromkeys(canary.last, Phase.LAST)
+        return self._vacancies.phases(canary) | dict.fromkeys(canary.last, Phase.LAST)
 
     def blocking_pods(self, canary: Canary) -> dict[str, tuple[str, ...]]:
         """Return the pods that hold each StatefulSet up, if a replacement of them would get the version."""
         vacant = {first.workload for first in canary.first_pods if first.is_vacant}
-        admitted = {name for name in self._views if canary.restarts(self.updates[name].account)} - set(canary.last)
-        blocking = {name: view.blocking for name, view in self._views.items() if name in vacant or name in admitted}
-        return {
-            name: tuple(sorted(pod.name for pod in pods)[:MAX_BLOCKING_PODS]) for name, pods in blocking.items() if pods
-        }
+        blocking = {}
+        for name, view in self._vacancies.views.items():
+            is_admitted = canary.restarts(self.updates[name].account) and name not in canary.last
+            if name not in vacant and not is_admitted:
+                continue
+            pod_names = sorted(pod.name for pod in view.blocking)
+            if pod_names:
+                blocking[name] = tuple(pod_names[:MAX_BLOCKING_PODS])
+        return blocking
 
     def advance_first_pods(self, canary: Canary, excused: Set[str], now: float) -> WorkloadStep | Rollback | None:
         """Return the next step of the first pods that are awaited, or None if there is none at the moment."""
-        advanced = []
-        excused = excused | self._giving_way()
-        for first in canary.first_pods:
-            if canary.is_paused and first.outcome in ("", "passed"):
-                advanced.append(self._advance_paused(first, excused, now))
-            elif first.outcome:
-                advanced.append(first)
-            elif not self._takes_part(first.workload, excused):
-                advanced.append(first._replace(evict="", evict_uid="", outcome="dropped"))
-            else:
-                watch = self._watches.setdefault(first.workload, FirstPodWatch())
-                result = watch.advance(first, self._views[first.workload], now)
-                if isinstance(result, Rollback):
-                    return result
-                advanced.append(result)
-        return None if tuple(advanced) == canary.first_pods else WorkloadStep(Admission(canary.wave), tuple(advanced))
-
-    def _advance_paused(self, first: FirstPod, excused: Set[str], now: float) -> FirstPod:
-        """Advance the first pod of a paused canary. It keeps its place while it exists, so that no second one comes."""
-        if first.uid not in self._staying and not self._takes_part(first.workload, excused):
-            return first._replace(uid="", evict="", evict_uid="", outcome="dropped")
-        view = self._views.get(first.workload)
-        if view is None or (first.uid in self._staying and view.pod(first.uid) is None):
-            return first
-        return self._watches.setdefault(first.workload, FirstPodWatch()).advance_paused(first, view, now)
+        result = self._vacancies.advance(canary, excused, now)
+        if isinstance(result, Rollback):
+            return result
+        return _step_to(canary, result)
 
     def restart_timers(self) -> None:
         """Forget how long the first pods have been awaited, because a pause does not count."""
-        self._watches.clear()
+        self._vacancies.restart_timers()
 
     def next_paused_step(self, canary: Canary, excused: Set[str], *, has_wave_pod: bool) -> WorkloadStep | None:
         """Return the next step of a paused canary whose wave is done. `has_wave_pod` is whether its pod tries it."""
-        if not all(first.outcome for first in canary.first_pods):
+        if awaits_first_pod(canary):
             return None
-        if step := self._open_vacancies(canary, excused):
+        step = _step_to(canary, self._vacancies.open(canary, excused))
+        if step is not None or has_wave_pod:
             return step
-        if not (name := self._last_resort(canary, excused, has_wave_pod)):
-            return None
-        known = {first.workload: first for first in canary.first_pods}
-        update = self.updates[name]
-        vacancy = open_vacancy(name, update.account, update.pods, (known[name].steps if name in known else 0) + 1)
-        known[name] = vacancy._replace(evict=max(update.pods, key=lambda pod: (pod.created_ms, pod.name)).name)
-        return WorkloadStep(Admission(canary.wave), tuple(known.values())[-MAX_FIRST_PODS:])
+        return _step_to(canary, self._vacancies.open_by_restart(canary, excused))
 
     def expects_first_pod(self, canary: Canary, excused: Set[str], *, has_wave_pod: bool) -> bool:
         """Return whether a paused canary has a first pod that is not Ready, or is going to ask for one."""
-        for first in (first for first in canary.first_pods if first.outcome in ("", "passed")):
-            view = self._views.get(first.workload)
-            if view is None or view.states.get(first.uid) not in (HolderState.OBSERVED, HolderState.HEALTHY):
-                return True
-        return bool(self._due_for_vacancy(canary, excused) or self._last_resort(canary, excused, has_wave_pod))
-
-    def _last_resort(self, canary: Canary, excused: Set[str], has_wave_pod: bool) -> str:
-        """Return the workload that a paused canary restarts because no pod has the version, or "" for none."""
-        if has_wave_pod or any(first.outcome in ("", "passed") for first in canary.first_pods):
-            return ""
-        exhausted = {first.workload for first in canary.first_pods if first.steps > MAX_STEPS}
-        able = {
-            name: view
-            for name, view in self._views.items()
-            if self._takes_part(name, excused | exhausted) and view.pods and view.gets_change
-        }
-        return min(able, key=lambda name: (len(able[name].pods) < MIN_READY_PODS, self._rank(name)), default="")
-
-    def _giving_way(self) -> set[str]:
-        """Return the workloads that could prove nothing, while a release elsewhere is stuck without the version."""
-        stuck = {name for name, view in self._views.items() if view.stuck}
-        if not stuck:
-            return set()
-        return {name for name, view in self._views.items() if not any(map(view.reads_change, view.pods))} - stuck
-
-    def _takes_part(self, name: str, excused: Set[str]) -> bool:
-        """Return whether a workload can have a first pod. Unlike a restart, that is awaited while it is Pending."""
-        return name in self._views and name not in excused and self.updates[name].phase not in _WITHOUT_NEW_PODS
-
-    def _due_for_vacancy(self, canary: Canary, excused: Set[str]) -> list[str]:
-        """Return the workloads that can have a first pod and have had none, best first."""
-        known = {first.workload: first for first in canary.first_pods}
-        excused = excused | self._giving_way()
-        names = [
-            name
-            for name, view in self._views.items()
-            if self._takes_part(name, excused)
-            and (view.replicas is None or view.replicas.obstacle is None)
-            and (known[name].outcome == "dropped" if name in known else len(known) < MAX_FIRST_PODS)
-            and (view.gets_change or not canary.is_paused)
-        ]
-        return sorted(names, key=self._rank)
-
-    def _open_vacancies(self, canary: Canary, excused: Set[str]) -> WorkloadStep | None:
-        """Begin the first pod of the best workload or, once one has passed, of all that have had none."""
-        known = {first.workload: first for first in canary.first_pods}
-        names = self._due_for_vacancy(canary, excused)
-        for name in names if _has_passed_first_pod(canary) else names[:1]:
-            if name in known or len(known) < MAX_FIRST_PODS:
-                update = self.updates[name]
-                steps = known[name].steps if name in known else 0
-                known[name] = open_vacancy(name, update.account, update.pods, steps)
-        first_pods = tuple(known.values())
-        return None if first_pods == canary.first_pods else WorkloadStep(Admission(canary.wave), first_pods)
+        if not self._vacancies.are_ready(canary) or self._vacancies.due(canary, excused):
+            return True
+        return not has_wave_pod and self._vacancies.last_resort(canary, excused) is not None
 
     def skipped(self, record: Record) -> dict[str, str]:
         """Return why the canary does not wait for each workload that it has skipped, or that is gone."""
         assert record.trying is not None
         gone = {name for name, reason in record.skipped if reason == Phase.GONE and name not in self.updates}
         gone |= {name for name, update in self.updates.items() if update.phase is Phase.GONE}
-        gone -= {first.workload for first in record.trying.first_pods if first.outcome == "passed"}
+        gone -= {first.workload for first in record.trying.first_pods if first.has_passed}
         reasons = {name: update.skipped_as for name, update in self.updates.items() if update.skipped_as}
         return reasons | dict.fromkeys(gone, Phase.GONE.value)
 
@@ -330,12 +251,14 @@ class StartupStage:
         is_overdue = now - self._progress_at >= PROGRESS_TIMEOUT_SECONDS
         if error:
             return Rollback(f"the API server does not list the pods: {error}") if is_overdue else None
-        if not all(first.outcome for first in canary.first_pods):
+        if awaits_first_pod(canary):
             return None
         if blocked and blocked >= admitted.keys():  # the wait for a user is no reason to undo
             is_overdue = False
-        if not canary.accounts and (step := self._open_vacancies(canary, excused)):
-            return step
+        if not canary.accounts:  # first pods come only before the restarts
+            step = _step_to(canary, self._vacancies.open(canary, excused))
+            if step is not None:
+                return step
         if canary.last and not any(unfinished[name].has_old_pods for name in admitted):
             return WorkloadStep(Admission(canary.wave, restart_stage="all"), last=())
         if not unfinished:
@@ -355,7 +278,7 @@ class StartupStage:
     ) -> Admission | WorkloadStep | Rollback | None:
         """Decide which of the `unfinished` workloads may restart, besides those that are `admitted` already."""
         may_admit_all = together and canary.restart_stage != "all"
-        if may_admit_all and (self.has_passed or _has_passed_first_pod(canary)):
+        if may_admit_all and (self.has_passed or has_passed_first_pod(canary)):
             return self._admit_all(canary, unfinished)
         admit_next = self._admit_next(canary, unfinished, together)
         if not admitted and (admit_next or may_admit_all):
@@ -383,7 +306,7 @@ class StartupStage:
         return WorkloadStep(admission, last=tuple(last)) if 0 < len(last) < len(unfinished) else admission
 
     def _stops_only_pod(self, name: str) -> bool:
-        view = self._views.get(name)
+        view = self._vacancies.views.get(name)
         return view is not None and view.replicas is not None and view.replicas.stops_only_pod
 
     def _rank(self, name: str) -> tuple[bool, bool, bool, bool, bool, int, str, str]:
@@ -444,8 +367,11 @@ def _startup_states(health: PodHealth) -> dict[str, HolderState]:
     return {uid: health.states[uid] for uid in health.startup_holders if uid in health.states}
 
 
-def _has_passed_first_pod(canary: Canary) -> bool:
-    return any(first.outcome == "passed" for first in canary.first_pods)
+def _step_to(canary: Canary, first_pods: tuple[FirstPod, ...]) -> WorkloadStep | None:
+    """Return the step that stores these first pods, or None if the canary has them already."""
+    if first_pods == canary.first_pods:
+        return None
+    return WorkloadStep(Admission(canary.wave), first_pods)
 
 
 def _not_restarted(canary: Canary, workload: str = "") -> Rollback:

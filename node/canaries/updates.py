@@ -84,6 +84,7 @@ class Update:
             new = {uid: state for uid, state in new.items() if not canary.is_first_pod(self.account, uid)}
         is_running = any(state in _RUNNING for state in new.values())
         phase = self._running_phase(new, old) if is_running else self._idle_phase(canary, bool(new), old, listing)
+        # During a pause, a deployment can still replace the pod that has passed, so the workload stays observed.
         self._is_complete = phase is Phase.PASSED and not canary.is_paused
         stage = canary.restart_stage, canary.last
         progress = phase, is_running, stage, {pod.uid for pod in old if not is_pending(pod)}
@@ -127,7 +128,12 @@ class Update:
     def _conclude(self, phase: Phase, is_running: bool, *, is_overdue: bool) -> None:
         """Stop waiting for an update that has stood still for too long. It stays skipped until it moves again."""
         if phase is Phase.UPDATING:
-            outcome = Phase.PASSED if is_running else Phase.STALLED if self._exists else Phase.GONE
+            if is_running:
+                outcome = Phase.PASSED
+            elif self._exists:
+                outcome = Phase.STALLED
+            else:
+                outcome = Phase.GONE
             if is_overdue or self.skipped_as == outcome:
                 phase = outcome
         is_stuck = phase is Phase.PENDING and (is_overdue or self.skipped_as == phase)

@@ -85,6 +85,20 @@ class FirstPod(NamedTuple):
         return not (self.uid or self.outcome)
 
     @property
+    def is_awaited(self) -> bool:
+        """Whether the canary still waits for this workload's first pod to come, or to pass."""
+        return not self.outcome
+
+    @property
+    def has_passed(self) -> bool:
+        return self.outcome == "passed"
+
+    @property
+    def holds_place(self) -> bool:
+        """Whether the workload has its one pod with the version, or is going to get it."""
+        return self.is_awaited or self.has_passed
+
+    @property
     def awaits_restart(self) -> bool:
         """Whether a paused canary restarts the workload to get a new pod, because none can be evicted."""
         return bool(self.evict) and not self.evict_uid

@@ -1,0 +1,173 @@
+"""Decides which workloads get a first pod, and in which order. first_pods.py follows each of them. Pure.
+
+Workloads are named as namespace/Kind/name. Those in `excused` were unhealthy before the canary, and get no first pod.
+A method that returns first pods returns all that the canary is to store, whether or not any has changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Set
+from typing import Final
+
+from node.canaries.first_pods import MAX_STEPS, FirstPodWatch, WorkloadView, open_vacancy
+from node.canaries.health import HolderState
+from node.canaries.progress import Rollback
+from node.canaries.replicas import MIN_READY_PODS
+from node.canaries.updates import Phase, Update
+from node.store.canary import MAX_FIRST_PODS, Canary, FirstPod
+
+_WITHOUT_NEW_PODS: Final = (Phase.GONE, Phase.PAUSED)
+
+
+def awaits_first_pod(canary: Canary) -> bool:
+    return any(first.is_awaited for first in canary.first_pods)
+
+
+def has_passed_first_pod(canary: Canary) -> bool:
+    return any(first.has_passed for first in canary.first_pods)
+
+
+def _by_workload(canary: Canary) -> dict[str, FirstPod]:
+    return {first.workload: first for first in canary.first_pods}
+
+
+class Vacancies:
+    """What one leader has seen of the first pods of all workloads. Times are monotonic seconds."""
+
+    def __init__(self, updates: Mapping[str, Update], rank: Callable[[str], tuple[int | str, ...]]) -> None:
+        """The startup stage keeps `updates`, `views` and `staying` current. `rank` sorts the best workload first."""
+        self._updates = updates
+        self._rank = rank
+        self.views: dict[str, WorkloadView] = {}
+        """The workloads that take part, as of the last list. Empty below the storage level FIRST_PODS."""
+        self.staying: Set[str] = frozenset()
+        """The UIDs of the listed pods that are not terminating."""
+        self._watches: dict[str, FirstPodWatch] = {}
+
+    def phases(self, canary: Canary) -> dict[str, Phase]:
+        """Return the phase of each workload whose first pod is awaited."""
+        awaited = (first.workload for first in canary.first_pods if first.is_awaited)
+        return {name: self._watches[name].phase for name in awaited if name in self._watches}
+
+    def restart_timers(self) -> None:
+        self._watches.clear()
+
+    def are_ready(self, canary: Canary) -> bool:
+        """Return whether each first pod that has been asked for is Ready with the version."""
+        for first in canary.first_pods:
+            if not first.holds_place:
+                continue
+            view = self.views.get(first.workload)
+            if view is None or view.states.get(first.uid) not in (HolderState.OBSERVED, HolderState.HEALTHY):
+                return False
+        return True
+
+    def advance(self, canary: Canary, excused: Set[str], now: float) -> tuple[FirstPod, ...] | Rollback:
+        """Let each first pod take its next step."""
+        excused = excused | self._giving_way()
+        advanced = []
+        for first in canary.first_pods:
+            result = self._advance_one(canary, first, excused, now)
+            if isinstance(result, Rollback):
+                return result
+            advanced.append(result)
+        return tuple(advanced)
+
+    def _advance_one(self, canary: Canary, first: FirstPod, excused: Set[str], now: float) -> FirstPod | Rollback:
+        if canary.is_paused and first.holds_place:
+            return self._keep_place(first, excused, now)
+        if not first.is_awaited:
+            return first
+        if not self._takes_part(first.workload, excused):
+            return first._replace(evict="", evict_uid="", outcome="dropped")
+        return self._watch(first).advance(first, self.views[first.workload], now)
+
+    def _keep_place(self, first: FirstPod, excused: Set[str], now: float) -> FirstPod:
+        """Follow a first pod during a pause, even after it has passed, because a user has yet to check it.
+
+        It keeps its place while it exists. Otherwise a second pod of its workload could get the version.
+        """
+        pod_exists = first.uid in self.staying
+        if not pod_exists and not self._takes_part(first.workload, excused):
+            return first._replace(uid="", evict="", evict_uid="", outcome="dropped")
+        view = self.views.get(first.workload)
+        if view is None:
+            return first  # the workload takes no part at the moment, but its pod still has the version
+        if pod_exists and view.pod(first.uid) is None:
+            return first  # the pod has left its workload, and still has the version
+        return self._watch(first).advance_paused(first, view, now)
+
+    def _watch(self, first: FirstPod) -> FirstPodWatch:
+        return self._watches.setdefault(first.workload, FirstPodWatch())
+
+    def due(self, canary: Canary, excused: Set[str]) -> list[str]:
+        """Return the workloads that can have a first pod and have had none, best first."""
+        known = _by_workload(canary)
+        excused = excused | self._giving_way()
+        names = []
+        for name, view in self.views.items():
+            has_obstacle = view.replicas is not None and view.replicas.obstacle is not None
+            if has_obstacle or not self._takes_part(name, excused):
+                continue
+            if canary.is_paused and not view.gets_change:
+                continue  # a check of its pod would prove nothing
+            was_dropped = name in known and known[name].outcome == "dropped"
+            can_be_added = name not in known and len(known) < MAX_FIRST_PODS
+            if was_dropped or can_be_added:
+                names.append(name)
+        return sorted(names, key=self._rank)
+
+    def open(self, canary: Canary, excused: Set[str]) -> tuple[FirstPod, ...]:
+        """Open a vacancy in the best workload or, once a first pod has passed, in all that are due."""
+        known = _by_workload(canary)
+        names = self.due(canary, excused)
+        if not has_passed_first_pod(canary):
+            names = names[:1]  # a wrong value stops at one pod
+        for name in names:
+            if name in known or len(known) < MAX_FIRST_PODS:
+                known[name] = self._vacancy(name, known.get(name))
+        return tuple(known.values())
+
+    def last_resort(self, canary: Canary, excused: Set[str]) -> str | None:
+        """Return the workload to restart for a pause, if there is no first pod that a user could check."""
+        if any(first.holds_place for first in canary.first_pods):
+            return None
+        exhausted = {first.workload for first in canary.first_pods if first.steps > MAX_STEPS}
+        able = [
+            name
+            for name, view in self.views.items()
+            if self._takes_part(name, excused | exhausted) and view.pods and view.gets_change
+        ]
+        # A workload with several pods keeps serving if the value is wrong.
+        with_several_pods = [name for name in able if len(self.views[name].pods) >= MIN_READY_PODS]
+        return min(with_several_pods or able, key=self._rank, default=None)
+
+    def open_by_restart(self, canary: Canary, excused: Set[str]) -> tuple[FirstPod, ...]:
+        """Open a vacancy in the workload of `last_resort`, if there is one, and ask for its restart."""
+        name = self.last_resort(canary, excused)
+        if name is None:
+            return canary.first_pods
+        known = _by_workload(canary)
+        vacancy = self._vacancy(name, known.get(name))
+        newest = max(self._updates[name].pods, key=lambda pod: (pod.created_ms, pod.name))
+        # A pod's name without its UID tells safe-control to restart the workload, and not to evict the pod.
+        known[name] = vacancy._replace(evict=newest.name, steps=vacancy.steps + 1)
+        # If the list is full, its oldest entry can go, because none of the others holds a place.
+        return tuple(known.values())[-MAX_FIRST_PODS:]
+
+    def _vacancy(self, name: str, earlier: FirstPod | None) -> FirstPod:
+        """Return a vacancy that keeps the workload's count of steps, so that MAX_STEPS limits all its attempts."""
+        update = self._updates[name]
+        steps = 0 if earlier is None else earlier.steps
+        return open_vacancy(name, update.account, update.pods, steps)
+
+    def _giving_way(self) -> set[str]:
+        """Return the workloads that could prove nothing, while a release elsewhere is stuck without the version."""
+        stuck = {name for name, view in self.views.items() if view.stuck}
+        if not stuck:
+            return set()
+        return {name for name, view in self.views.items() if not any(map(view.reads_change, view.pods))} - stuck
+
+    def _takes_part(self, name: str, excused: Set[str]) -> bool:
+        """Return whether a workload can have a first pod. Unlike a restart, that is awaited while it is Pending."""
+        return name in self.views and name not in excused and self._updates[name].phase not in _WITHOUT_NEW_PODS
