@@ -331,7 +331,9 @@ class Editor:
             canary=canary,
             rotation=edited.rotation,
         )
-        return replace(put, purpose=purpose, pause=self._pause and canary and purpose != "continue")
+        # A put that only continues a canary leaves its pause as it is.
+        pauses = self._pause and canary and purpose != "continue"
+        return replace(put, purpose=purpose, pause=pauses)
 
 
 def build_undo(

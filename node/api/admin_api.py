@@ -314,7 +314,10 @@ class AdminApi:
 
     def check_pause(self, pause: bool) -> None:
         """Raise Retry if a write asks a store for a pause that it cannot make, even if no canary would begin."""
-        if pause and (level := self.services.store.level) < Level.PAUSES:
+        if not pause:
+            return
+        level = self.services.store.level
+        if level < Level.PAUSES:
             message = f"a pause requires store level {Level.PAUSES}, and the store is at level {level}"
             raise level_too_low(message, hint="`safe status` shows when the level rises, or what blocks it")
 

@@ -237,8 +237,11 @@ def _supplied_values(secret: Declared) -> dict[str, bytes]:
 
 def _may_repeat(secret: Declared, record: Record | None) -> bool:
     """Return whether the values may be the stored ones, or with a pause those from before the running canary."""
-    before_canary = record.settled() if secret.pause and record is not None and record.trying is not None else None
-    return _has_same_sizes(secret, record) or _has_same_sizes(secret, before_canary)
+    if _has_same_sizes(secret, record):
+        return True
+    if not secret.pause or record is None or record.trying is None:
+        return False
+    return _has_same_sizes(secret, record.settled())
 
 
 def _has_same_sizes(secret: Declared, record: Record | None) -> bool:
@@ -312,7 +315,7 @@ def _commands_for(
         and not repeats.lacks_pause(record, secret.pause)
         and (not compare or fields_equal(edit(record).fields, editor.decrypt(record)))
     ):
-        if secret.pause and record.canary is not None and record.canary.undone and record.canary.pause:
+        if secret.pause and _shows_undone_pause(record):
             # Only a write ends the report of an undo, for which a pipeline fails even after its value is reverted.
             context.current().changes[secret.name] = {"nothing_to_try": True}
             return [*editor.puts(record, Action.APPLY, edit)]
@@ -329,10 +332,19 @@ def _commands_for(
     return [_mark_provisional(put) if secret.generate and record is None else put for put in puts]
 
 
+def _shows_undone_pause(record: Record) -> bool:
+    """Return whether the secret's last version is the undo of a canary that had a pause."""
+    canary = record.canary
+    return canary is not None and bool(canary.undone and canary.pause)
+
+
 def _without_needless_pause(api: AdminApi, record: Record | None, puts: list[commands.Put]) -> list[commands.Put]:
     """Let a file that is reverted during a canary end it, as a put does, and not wait for a resume of the old value."""
     put, *others = puts
-    if others or not (plain := repeats.without_needless_canary(record, put, comparer(api, put.name))):
+    if others:
+        return puts
+    plain = repeats.without_needless_canary(record, put, comparer(api, put.name))
+    if plain is None:
         return puts
     context.current().changes.setdefault(put.name, {})["nothing_to_try"] = True
     return [plain]

@@ -120,7 +120,9 @@ class PodFilter:
     def pause(self, secret: str, pause: Pause) -> Pause:
         """Return the pods of a pause, with pseudonyms for those that are hidden."""
         pods = tuple(self._pod_name(secret, pod) for pod in pause.pods)
-        return replace(pause, pods=pods, suspects={pod: text for pod, text in pause.suspects.items() if pod in pods})
+        # Suspects name a pod's workload and other secrets, so only a pod that has kept its real name keeps them.
+        suspects = {pod: text for pod, text in pause.suspects.items() if pod in pods}
+        return replace(pause, pods=pods, suspects=suspects)
 
     def _first_pod(self, secret: str, first: FirstPod) -> FirstPod:
         is_hidden = self._hides(secret, first.namespace)
@@ -143,7 +145,9 @@ async def filter_for(
     reveals all pods, and the permission to list a namespace's secrets reveals the pods of that namespace.
     """
     own_namespaces = {record.name.partition("/")[0] for record in records}
-    named = {pod.namespace for pod in pods} | {pod.partition("/")[0] for pod in (pause.pods if pause else ())}
+    named = {pod.namespace for pod in pods}
+    if pause is not None:
+        named.update(pod.partition("/")[0] for pod in pause.pods)
     others = _other_namespaces(records, named, own_namespaces)
     if not others:
         return PodFilter(services, own_namespaces)

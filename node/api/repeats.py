@@ -97,7 +97,12 @@ def lacks_pause(record: Record, pause: bool) -> bool:
 
     It need not if somebody has resumed that value, or if only a step of a rotation is on trial.
     """
-    return pause and record.trying is not None and not record.trying.pause and record.trying.contents != "step"
+    running = record.trying
+    if not pause or running is None:
+        return False
+    is_paused_or_resumed = bool(running.pause)
+    is_rotation_step = running.contents == "step"
+    return not (is_paused_or_resumed or is_rotation_step)
 
 
 def without_needless_canary(record: Record | None, put: commands.Put, is_same: IsSame) -> commands.Put | None:

@@ -99,10 +99,10 @@ def canary(record: Record) -> answers.Canary | None:
         restarting="" if record.deleted else stored.restarting,
         restart_stage=stored.restart_stage,
         not_before_ms=record.attributes.start_ms if starts_later else UNSET,
-        first_pods=tuple(_first_pod(first) for first in stored.first_pods if not (first.outcome or record.deleted)),
+        first_pods=tuple(_first_pod(first) for first in stored.first_pods if first.is_awaited and not record.deleted),
         last=stored.last,
-        pause=UNSET if stored.undone else stored.pause or UNSET,
-        is_rotation=stored.contents == "step" or UNSET,
+        pause=stored.pause if stored.pause and not stored.undone else UNSET,
+        is_rotation=True if stored.contents == "step" else UNSET,
     )
 
 

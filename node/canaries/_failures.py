@@ -7,7 +7,6 @@ from collections.abc import Iterable, Sequence
 from node.canaries.health import Listing, PodHealth
 from node.canaries.report import MAX_REPORTED_PODS, CanaryReport, Failure, WaitingPod
 from node.rotations.census import Pod
-from sidecar.wire.reasons import is_absence
 
 
 class ReportedFailures:
@@ -60,7 +59,7 @@ class ReportedFailures:
 
     def _is_explained(self, failure: Failure, now: float) -> bool:
         """Return whether an application fails only because it is starting or shutting down."""
-        is_starting = is_absence(failure.why) and self._health.may_be_starting(failure.pod, now)
+        is_starting = failure.is_unreachable and self._health.may_be_starting(failure.pod, now)
         return is_starting or self._health.may_be_shutting_down(failure.pod, self._failing_since.get(failure.pod, now))
 
     def _without_excused(self, report: CanaryReport, unawaited_pods: Sequence[Pod]) -> CanaryReport:

@@ -12,7 +12,8 @@ class Undo:
     """The decision to return all pods to the previous version. Its released form is progress.Rollback."""
 
     why: str
-    """The reason, which is only shown to users."""
+    """The reason, for users. It must begin with the pod or workload that it names: the store keeps only this text,
+    and hides it from other teams by that name (`blamed_namespace` in node/model/answers.py)."""
     pod: str = ""
     """The pod that has failed, as namespace/name, or "" if no single pod has."""
 

@@ -148,6 +148,7 @@ class PodHealth:
         """The pod list from the last `update`."""
         self._excused: Set[str] = frozenset()
         self._is_paused = False
+        """During a pause, a sidecar has no time limit for reporting its Ready pod healthy."""
         self._probed: set[str] = set()
         """The workloads in which a holder has stayed healthy until all its probes could have acted."""
         self._first_start_at = math.inf

@@ -75,6 +75,11 @@ class Failure(NamedTuple):
     """False for a pod that started with the version, or has left."""
 
     @property
+    def is_unreachable(self) -> bool:
+        """Whether the application's process or port did not exist. Sidecars send that as a fixed phrase in `why`."""
+        return reasons.is_absence(self.why)
+
+    @property
     def message(self) -> str:
         return f"{self.pod}: {self.why}"[:MAX_MESSAGE_CHARACTERS]
 
@@ -282,7 +287,7 @@ def _failures(trying: Mapping[str, Standing], dropped_out: Iterable[Departure]) 
         for departure in dropped_out
         if departure.kind is DepartureKind.FAILED
     ]
-    return sorted(failures, key=lambda failure: reasons.is_absence(failure.why))
+    return sorted(failures, key=lambda failure: failure.is_unreachable)
 
 
 def _eligible_pods(able: Mapping[str, Standing], numbers: Mapping[str, int]) -> list[EligiblePod]:

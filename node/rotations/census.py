@@ -100,10 +100,21 @@ class Pod(NamedTuple):
 
 
 class _ParsedPod(Pod):
-    """A Pod with more of its spec. The fields of that tuple are released, and cannot grow."""
+    """A Pod with more of its spec. Create it only with `of`, because `_replace` copies nothing but the tuple.
+
+    The tuple's fields are released, and cannot grow. The rest must still travel with it: programs pass the pods of
+    `Census.of` to `reading_of` and `probes_of`, and also unpack them.
+    """
 
     reads: field_reads.FieldReads
     probes: ProbeTimes
+
+    @classmethod
+    def of(cls, pod: Pod, reads: field_reads.FieldReads, probes: ProbeTimes) -> _ParsedPod:
+        parsed = cls(*pod)
+        parsed.reads = reads
+        parsed.probes = probes
+        return parsed
 
 
 class _HeavyPod(Pod):
@@ -125,9 +136,8 @@ def _reduced_to(secret: str, pod: Pod) -> Pod:
 
     requests = (pods.Request(mode, reduced(named), excluded & {secret}) for mode, named, excluded in pod.sidecars)
     light = pod._replace(sidecars=list(dict.fromkeys(requests)), variables=reduced(pod.variables))
-    if isinstance(pod, _ParsedPod) and isinstance(light, _ParsedPod):
-        light.reads = pod.reads.reduced_to(secret)
-        light.probes = pod.probes
+    if isinstance(pod, _ParsedPod):
+        return _ParsedPod.of(light, pod.reads.reduced_to(secret), pod.probes)
     return light
 
 
@@ -273,7 +283,7 @@ class Census:
         metadata = pod.metadata
         labels = pod.metadata.labels
         probes = _health.probe_times(pod)
-        parsed = _ParsedPod(*known)._replace(
+        detailed = known._replace(
             variables=pods.variables(pod, self._store),
             verifies=pods.verifies(pod, self._store),
             restarts=pods.restarts(pod, self._store),
@@ -289,6 +299,4 @@ class Census:
             has_started=pod.status.phase != "Pending",
             rereads=pods.rereads(pod, self._store),
         )
-        parsed.reads = field_reads.parse(pod, self._store)
-        parsed.probes = probes
-        return parsed
+        return _ParsedPod.of(detailed, field_reads.parse(pod, self._store), probes)

@@ -78,8 +78,12 @@ def _pause(running: Canary | None, put: c.Put) -> Pause:
     """Return the pause of a new version. An edit of the version on trial does not end that of the running canary."""
     if put.pause:
         return "paused"
-    if running is not None and (put.purpose == "continue" or (put.purpose == "join" and running.is_paused)):
+    if running is None:
+        return ""
+    if put.purpose == "continue":
         return running.pause
+    if put.purpose == "join" and running.is_paused:
+        return "paused"  # "resumed" is not passed on, because nobody has checked what this write adds
     return ""
 
 
@@ -141,7 +145,9 @@ def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
     canary = _require_running(record)
     if command.index != record.index or command.wave < canary.wave:
         raise refusal("conflict", f"{record.name} was changed meanwhile", "look at it again")
-    if canary.is_paused and (command.account or command.restart_stage or Wave.ONE_POD < command.wave < Wave.OVER):
+    # A pause allows single pods, and Wave.OVER, with which a user promotes the version.
+    admits_many_pods = bool(command.account or command.restart_stage) or Wave.ONE_POD < command.wave < Wave.OVER
+    if canary.is_paused and admits_many_pods:
         raise refusal("conflict", f"the canary of {record.name} is paused", "resume it first")
     widened = replace(canary, wave=command.wave, since_ms=command.t)
     if command.is_for_startup:

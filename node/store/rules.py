@@ -193,13 +193,17 @@ class SecretState(NamedTuple):
     @property
     def is_paused(self) -> bool:
         """Whether a canary waits at its first pods until it is resumed."""
-        canary = None if self.trial is None or self.phase is Phase.DELETED else self.trial.trying
+        if self.trial is None or self.phase is Phase.DELETED:
+            return False
+        canary = self.trial.trying
         return canary is not None and canary.is_paused
 
     def fate(self, action: Action) -> Fate:
         """Look up what `action` does in this state."""
+        if self.is_paused and action in WHILE_PAUSED:
+            return WHILE_PAUSED[action]
         fate: Fate = getattr(TABLE[action], self.phase.value)
-        return WHILE_PAUSED.get(action, fate) if self.is_paused else fate
+        return fate
 
     def wait_fate(self, action: Action) -> Fate:
         """Look up what `action` does to the wait for the applier."""

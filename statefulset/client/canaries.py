@@ -133,13 +133,11 @@ def pending_hint(secret: str, canary: Canary) -> str:
 def describe_blocking(pods: Sequence[str]) -> list[str]:
     """Say how to replace the pods (namespace/name) that a StatefulSet waits for, in one line for each namespace."""
     by_namespace: dict[str, list[str]] = {}
-    for namespace, _, name in (pod.partition("/") for pod in pods):
+    for pod in pods:
+        namespace, _, name = pod.partition("/")
         by_namespace.setdefault(namespace, []).append(name)
-    return [
-        "hint: a StatefulSet replaces no pod while one is not Ready; delete those that need the new value to recover: "
-        + delete_command(namespace, *names)
-        for namespace, names in by_namespace.items()
-    ]
+    hint = "hint: a StatefulSet replaces no pod while one is not Ready; delete those that need the new value to recover"
+    return [f"{hint}: {delete_command(namespace, *names)}" for namespace, names in by_namespace.items()]
 
 
 def describe_workloads(workloads: Iterable[CanaryWorkload], namespace: str = "") -> str:

@@ -122,8 +122,10 @@ def witnesses(rollout: Rollout, consumers: Consumers, *, counts_starts: bool = F
     """
 
     def started(witness: Witness, has_started: bool) -> Witness:
+        if not (counts_starts and has_started):
+            return witness
         facts = witness.facts._replace(started_with_value=True)
-        return witness._replace(facts=facts) if counts_starts and has_started else witness
+        return witness._replace(facts=facts)
 
     listed = by_pod(consumers)
     # Only Kubernetes knows whether a pod in mode init still exists.
@@ -132,10 +134,19 @@ def witnesses(rollout: Rollout, consumers: Consumers, *, counts_starts: bool = F
     for pod in reporting:
         consumer = listed.pop(full_name(pod), None)
         if _is_witness(pod, consumer):
-            is_new = pod.in_use == rollout.version if pod.pinned else bool(consumer and consumer.started_with_value)
-            found.append(started(_reporting_witness(pod, consumer), is_new and not pod.outside_canary))
+            witness = _reporting_witness(pod, consumer)
+            found.append(started(witness, _has_started_with(rollout.version, pod, consumer)))
     others = [*listed.values(), *(consumer for consumer in consumers.consumers if _is_cron_job(consumer))]
     return found + [started(_listed_witness(each), each.started_with_value) for each in others if not each.leaving]
+
+
+def _has_started_with(newest_version: int, pod: Standing, consumer: Consumer | None) -> bool:
+    if pod.outside_canary:
+        return False
+    if pod.pinned:
+        return pod.in_use == newest_version
+    # The sidecar of a pod that reloads reports no such version, so the store judges by the pod's age.
+    return consumer is not None and consumer.started_with_value
 
 
 def _is_cron_job(consumer: Consumer) -> bool:

@@ -29,13 +29,13 @@ from sidecar.wire import reasons
 from statefulset import output, signals
 from statefulset.cli import answers, effects, options, parsing, spellings
 from statefulset.cli.advice import cluster_notes
-from statefulset.cli.rollouts import _table
-from statefulset.cli.rollouts._summary import applier_cause, on_undone_version, summarize
+from statefulset.cli.rollouts import _status
 from statefulset.cli.rollouts.patience import Patience
-from statefulset.client import appliers, canaries
+from statefulset.client import canaries
 from statefulset.client.errors import INTERRUPTED, REFUSED, UNAVAILABLE, ClientError
 
 if TYPE_CHECKING:
+    from node.model.answers_changes import Written
     from statefulset.cli.rollouts._canary_story import CanaryStory
     from statefulset.client.connection import Connection
     from statefulset.client.http import Client
@@ -47,8 +47,10 @@ CENSUS_INTERVAL_SECONDS = 2.0
 """The time until the next poll, after one that also listed pods from the API server."""
 UNDO_DELIVERY_SECONDS = 5.0
 """How long to wait for an undo to reach the connected pods, so that the result does not look like a second failure."""
-MAX_NAMES_SHOWN = 5
+MAX_NAMES_SHOWN = _status.MAX_NAMES_SHOWN
 _NORMAL_START_SECONDS = 60.0
+_REQUEST_SECONDS = 10.0
+"""The limit for one request, in a command whose --timeout limits a whole wait."""
 
 
 def watch(
@@ -76,18 +78,22 @@ def watch(
     restarts = PendingRestarts()
     while True:
         progress = rollouts.ask(client, name)
-        pause = POLL_INTERVAL_SECONDS
+        interval = POLL_INTERVAL_SECONDS
         if story is not None:
             story.follow(progress)
-        undo_due = min(undo_due, deadline, time.monotonic() + UNDO_DELIVERY_SECONDS) if progress.undone else math.inf
+        if progress.undone:
+            delivered_by = time.monotonic() + UNDO_DELIVERY_SECONDS
+            undo_due = min(undo_due, deadline, delivered_by)
+        else:
+            undo_due = math.inf
         if _is_undo_on_its_way(progress) and time.monotonic() < undo_due:
-            time.sleep(pause)
+            time.sleep(interval)
             continue
         if not last_printed and (later := canaries.describe_later_start(progress.canary)):
             output.note(later)
         if restarts.concern(progress):  # the store lists pods from the API server for this
             progress = restarts.add_to(progress, evidence.ask_consumers(client, name))
-            pause = CENSUS_INTERVAL_SECONDS
+            interval = CENSUS_INTERVAL_SECONDS
         if follows_canary:
             deadline = patience.deadline_after(progress, time.monotonic())
         seconds_left = deadline - time.monotonic()
@@ -97,28 +103,11 @@ def watch(
             progress = rollouts.account(client, progress)
             if progress.version > polled_version:  # its restarts are not known yet
                 continue
-            pause = CENSUS_INTERVAL_SECONDS
+            interval = CENSUS_INTERVAL_SECONDS
         if _has_ended(progress) or until(progress) or seconds_left <= 0:
             return progress
-        last_printed = _print_progress(progress, story, last_printed)
-        time.sleep(min(pause, seconds_left))
-
-
-def _print_progress(progress: Rollout, story: CanaryStory | None, last_state: str) -> str:
-    """Print what has changed since the last poll, and return the present state in words."""
-    summary = summarize(progress)
-    state = "\n".join([summary, *_describe_blocking(progress)])
-    if story is not None and progress.tried and not progress.is_held:
-        for line in story.tell(progress, summary, time.monotonic()):
-            output.note(line)
-    elif state != last_state:
-        output.note(state)
-    return state
-
-
-def _describe_blocking(progress: Rollout) -> list[str]:
-    """safe-control itself deletes an unready pod that has an undone version."""
-    return [] if on_undone_version(progress) else canaries.describe_blocking(progress.blocking_pods)
+        last_printed = _status.print_progress(progress, story, last_printed, time.monotonic())
+        time.sleep(min(interval, seconds_left))
 
 
 def _is_behind(progress: Rollout) -> bool:
@@ -142,48 +131,15 @@ def _is_undo_on_its_way(progress: Rollout) -> bool:
     return progress.undone and (any(recovering) or any(pod.reason == reasons.POD_BEHIND for pod in progress.counted))
 
 
-def _print_untried(progress: Rollout) -> None:
-    """Print what the canary has not tried: the whole version, workloads or fields."""
-    if progress.untried:
-        skipped = "its canary was skipped, so pods will get this version untested"
-        output.say(skipped if progress.unused or progress.is_held else canaries.describe_untried(progress.version))
-    for line in (*canaries.describe_skipped(progress.skipped), *progress.unproved):
-        output.say(line)
-
-
-def _print_rollout(progress: Rollout, connection: Connection) -> None:
-    """Print the summary, a table of the pods that need attention, and notes on what is unknown."""
-    if progress.undone and progress.canary:
-        output.say(canaries.describe_canary(progress.canary))
-    output.say(summarize(progress))
-    _print_untried(progress)
-    if progress.outdated and not on_undone_version(progress):  # the summary has counted those
-        output.say(f"pods that use it only after a restart: {len(progress.outdated)}")
-    if rows := _table.rows(progress):
-        output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
-    _note_what_is_awaited(progress)
-    _note_what_is_unknown(progress, connection)
-
-
-def _note_what_is_awaited(progress: Rollout) -> None:
-    from statefulset.client.merge import few_pods
-
+def _hint_at_pending_pod(progress: Rollout) -> None:
     if progress.canary is not None and _is_held_up_by_pending_pod(progress, progress.canary):
         output.note(canaries.pending_hint(progress.name, progress.canary))
-    if any(workload.reason == "cut_off" for workload in progress.waiting):
-        output.note(
-            "the canary has no time limit while a running pod is not connected; reconnect or delete the pod, or end "
-            f"the canary with `safe rollout promote {progress.name}` or `safe rollout undo {progress.name}`"
-        )
-    if progress.restarting and not on_undone_version(progress):
-        output.note(
-            f"not complete until these pods are replaced or Ready: {few_pods(progress.restarting, MAX_NAMES_SHOWN)}"
-        )
-        output.note("hint: if that does not happen, their Events and `safe doctor` show why")
-    if progress.unstarted and not progress.tried:
-        output.note("hint: if no pod starts, the Events of its namespace and `safe doctor` show why")
-    for line in _describe_blocking(progress):
-        output.note(line)
+
+
+def _is_held_up_by_pending_pod(progress: Rollout, canary: Canary) -> bool:
+    """Return whether a new pod may be Pending for longer than a normal start takes."""
+    is_pending = not progress.waiting or any(workload.reason == "pending" for workload in progress.waiting)
+    return canary.is_replacing_pods and is_pending and time.time() - canary.since_ms / 1000 >= _NORMAL_START_SECONDS
 
 
 def _note_what_is_unknown(progress: Rollout, connection: Connection) -> None:
@@ -198,32 +154,6 @@ def _note_what_is_unknown(progress: Rollout, connection: Connection) -> None:
     if progress.unasked:  # store nodes that did not respond, and whose pods are not known
         output.note(f"not complete: {', '.join(progress.unasked)} may serve pods that are not listed here")
         output.note(f"hint: {absent_hint(progress, connection)}")
-
-
-def _is_held_up_by_pending_pod(progress: Rollout, canary: Canary) -> bool:
-    """Return whether a new pod may be Pending for longer than a normal start takes."""
-    is_pending = not progress.waiting or any(workload.reason == "pending" for workload in progress.waiting)
-    return canary.is_replacing_pods and is_pending and time.time() - canary.since_ms / 1000 >= _NORMAL_START_SECONDS
-
-
-def _warn_of_failing_applier(progress: Rollout) -> None:
-    """Warn that the version may not work although all pods have it. A change that waits is reported as such."""
-    applier_pods = (pod for pod in progress.pods if pod.outside_canary and not pod.pinned)
-    if not progress.is_held and any(pod.connected and pod.well is False for pod in applier_pods):
-        output.note(
-            f"warning: the applier of {progress.name} fails its check, so the system that it updates may refuse the "
-            "current login, or accept a retired one"
-        )
-        output.note("hint: the applier's log has the cause")
-
-
-def _hint_at_holding_applier(progress: Rollout) -> None:
-    """Say where to look, because the table lists the pods that wait, and not the applier that they wait for."""
-    cause = applier_cause(progress)
-    if cause in appliers.VERIFY_CAUSES:
-        output.note("hint: if the wait continues, the applier's log has the cause")
-    elif cause == "absent":
-        output.note("hint: start the applier; if its pod stays in Init, `safe doctor` shows what it lacks")
 
 
 @contextlib.contextmanager
@@ -280,7 +210,7 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     from statefulset.rollouts import gather_crashes
 
     story = CanaryStory()
-    with options.client(10.0) as client:
+    with options.client(_REQUEST_SECONDS) as client:
         follows_canary = wait and ctx.get_parameter_source("timeout") is ParameterSource.DEFAULT
         deadline = time.monotonic() + timeout if wait else 0.0
         with _explaining_interrupt("Stopped watching. The rollout continues."):
@@ -295,17 +225,27 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     if as_json:
         output.say_json(progress.as_json())
     else:
-        _print_rollout(progress, client.connection)
+        _status.print_rollout(progress)
+        _hint_at_pending_pod(progress)
+        _status.note_what_is_awaited(progress)
+        _note_what_is_unknown(progress, client.connection)
     if progress.unlisted:
         output.note(f"warning: running pods that are not connected may be missing: {progress.unlisted}")
         output.note("hint: with the permission to list the pods that are granted it, `safe` lists them itself")
-    _warn_of_failing_applier(progress)
-    _hint_at_holding_applier(progress)
+    _status.warn_of_failing_applier(progress)
+    _status.hint_at_holding_applier(progress)
     for failure in failures:
         output.note(f"warning: {failure.describe()}")
         output.note(f"hint: {failure.remedy()}")
-    if (wait or progress.is_paused) and not as_json and (outcome := story.outcome(progress)):
-        output.say(outcome)
+    if (wait or progress.is_paused) and not as_json:
+        outcome = story.outcome(progress)
+        if outcome:
+            output.say(outcome)
+    _exit_unless_complete(ctx, name, progress)
+
+
+def _exit_unless_complete(ctx: click.Context, name: str, progress: Rollout) -> None:
+    """End `status` with the exit code that its help promises."""
     if progress.expired:
         hint = f"put a new value, or `safe patch {name} --expires TIME` (or never)"
         raise ClientError(
@@ -350,26 +290,45 @@ def resume(
       3  The first pods are not Ready with the value, or COMMAND was
          interrupted. The canary stays paused.
     """
-    from statefulset.cli.rollouts import _check, _declared
+    from statefulset.cli.rollouts import _check, _check_command, _declared
 
-    if check is not None:
-        _check.require_command(check)
-    with options.client(10.0 if check else timeout) as client, _check.printing_undo(as_json=as_json):
-        if check is None:
+    if check is None:
+        with options.client(timeout) as client:
             answer = client.send(routes.PATCH_SECRET, name, requests.Patch(resume=True, if_version=if_version))
+        _show_resumed(name, answer, as_json)
+        return
+
+    _check_command.require_command(check)
+    with options.client(_REQUEST_SECONDS) as client, _check.printing_undo(as_json=as_json):
+        deadline = time.monotonic() + timeout
+        # A pipeline can get here before its SafeSecret is stored, and would then find nothing to check.
+        with _explaining_interrupt("Stopped. Nothing was checked."):
+            _declared.wait_until_stored(client, name, deadline)
+        secret = answers.read_before_change(client, name)
+        why_not_needed = _check.why_not_needed(secret, if_version)
+        if why_not_needed:
+            _show_nothing_to_check(name, secret.version, why_not_needed, as_json)
+            return
+        with _explaining_interrupt("Stopped. The canary stays paused."):
+            progress = _watch_until_paused(ctx, client, secret, deadline)
+            failure = _check.run(check, progress, secret.version)
+        if failure is None:
+            answer = _check.resume(client, name, secret.version)
         else:
-            deadline = time.monotonic() + timeout
-            with _explaining_interrupt("Stopped. Nothing was checked."):
-                _declared.wait_until_stored(client, name, deadline)
-            secret = answers.read_before_change(client, name)
-            if why := _check.why_not_needed(secret, if_version):
-                result = {"name": name, "version": secret.version, "nothing_to_check": True}
-                return output.say_json(result) if as_json else output.say(f"nothing to check: {why}")
-            with _explaining_interrupt("Stopped. The canary stays paused."):
-                failure = _check.run(check, _watch_until_paused(ctx, client, secret, deadline), secret.version)
-            answer = _check.decide(client, name, secret.version, failure)
+            _check.undo(client, name, secret.version, failure)
+    _show_resumed(name, answer, as_json)
+
+
+def _show_resumed(name: str, answer: Written, as_json: bool) -> None:
     text = f"{name} version {answer.version} is resumed; follow it: safe rollout status {name} --wait"
-    return answers.show(answer, as_json, text)
+    answers.show(answer, as_json, text)
+
+
+def _show_nothing_to_check(name: str, version: int, why: str, as_json: bool) -> None:
+    if as_json:
+        output.say_json({"name": name, "version": version, "nothing_to_check": True})
+    else:
+        output.say(f"nothing to check: {why}")
 
 
 def _watch_until_paused(ctx: click.Context, client: Client, secret: Secret, deadline: float) -> Rollout:

@@ -1,8 +1,9 @@
 """Shows and follows a rollout for `safe rollout`. statefulset/rollouts finds out its state.
 
+_status.py        prints the state of a rollout, with its warnings and hints
 _summary.py       words the summary line; _table.py builds the table of pods
 _canary_story.py  words each stage of a canary, and its outcome
 patience.py       decides for how long `--wait` follows a rollout
 _declared.py      waits until a SafeSecret's spec is in the store
-_check.py         lets a user's command decide a paused canary
+_check.py         lets a user's command decide a paused canary; _check_command.py runs that command
 """

@@ -67,11 +67,15 @@ class CanaryStory:
 
     def follow(self, rollout: Rollout) -> None:
         """Take in a poll. A later canary is somebody else's, unless it is the next step of a rotation."""
-        if rollout.canary is not None and rollout.tried and (not self._own_version or rollout.canary.is_rotation):
+        if rollout.canary is None or not rollout.tried:
+            return
+        if not self._own_version or rollout.canary.is_rotation:
             self._own_version = rollout.version
 
     def has_passed(self, rollout: Rollout) -> bool:
-        return not rollout.canary and rollout.passed_version == (self._own_version or rollout.version)
+        """Return whether the store has let the canary pass. One that has merely ended may have been promoted."""
+        version = self._own_version or rollout.version
+        return rollout.canary is None and rollout.passed_version == version
 
     def tell(self, rollout: Rollout, summary: str, now: float) -> list[str]:
         """Return the new lines about a running canary. `summary` is added if it stands still; `now` is monotonic."""
@@ -150,19 +154,26 @@ def describe_undo(version: int, *, is_deleted: bool) -> str:
 
 def describe_pause(rollout: Rollout) -> str:
     """Name the pods at which a paused canary has stopped."""
-    if rollout.pause is None:
-        return f"one pod of each workload at most has version {rollout.version}"
+    version = rollout.version
+    if rollout.pause is None:  # only the leader knows the pods, and it has not named them
+        return f"one pod of each workload at most has version {version}"
     pods = few_pods(rollout.pause.pods, MAX_PAUSED_PODS_SHOWN)
     if not rollout.pause.complete:
-        return f"the first pods are not all Ready with version {rollout.version}" + (f", only {pods}" if pods else "")
-    return f"version {rollout.version} is only in {pods}" if pods else f"no pod has version {rollout.version}"
+        text = f"the first pods are not all Ready with version {version}"
+        return f"{text}, only {pods}" if pods else text
+    if not pods:
+        return f"no pod has version {version}"
+    return f"version {version} is only in {pods}"
 
 
 def _describe_holdups(rollout: Rollout) -> list[str]:
     """Name the pods that a user may have to delete, and the workloads that the canary goes on without."""
+    lines = canaries.describe_blocking(rollout.blocking_pods)
     awaited = {each.workload for each in rollout.waiting}
-    skipped = canaries.describe_workloads(each for each in rollout.skipped if awaited and each.workload not in awaited)
-    return canaries.describe_blocking(rollout.blocking_pods) + ([f"skipped for now: {skipped}"] if skipped else [])
+    skipped = [each for each in rollout.skipped if each.workload not in awaited]
+    if awaited and skipped:
+        lines.append(f"skipped for now: {canaries.describe_workloads(skipped)}")
+    return lines
 
 
 def _is_choosing_first_pod(rollout: Rollout, canary: Canary) -> bool:

@@ -27,14 +27,16 @@ def wait_until_stored(client: Client, name: str, deadline: float) -> None:
         if obstacle.exit_code == REFUSED or time.monotonic() >= deadline:
             raise obstacle
         if obstacle.message != last_printed:
-            output.note(last_printed := obstacle.message)
+            output.note(obstacle.message)
+            last_printed = obstacle.message
         time.sleep(_POLL_SECONDS)
 
 
 def find_obstacle(client: Client, name: str) -> ClientError | None:
     """Return why the store's newest version may not be the one that the user has deployed, or None."""
-    if (tunnel := client.connection.tunnel) is None:
-        return None
+    tunnel = client.connection.tunnel
+    if tunnel is None:
+        return None  # `safe` has no connection to Kubernetes
     try:
         resource = tunnel.user.session.get(kube_paths.SAFE_SECRETS.one(*name.split("/")))
     except ForbiddenError:
@@ -76,18 +78,22 @@ def _was_written_since(resource: Resource, history: History) -> bool:
     records whole seconds. A write in the same second counts only if it changed a secret that the resource had written.
     """
     status = resource.get("status") or {}
-    is_undone = history.canary is not None and history.canary.state == "undone"
-    newest = history.canary.version if history.canary and is_undone else history.versions[0].version
+    if history.canary is not None and history.canary.state == "undone":
+        newest = history.canary.version  # the undo has written the version after it
+    else:
+        newest = history.versions[0].version
     written_ms = next((each.created_ms for each in history.versions if each.version == newest), 0)
     if newest == status.get("version") or _may_have_rotated(resource, written_ms):
         return False
-    return written_ms >= _applied_ms(resource) + (0 if "version" in status else 1000)
+    margin_ms = 0 if "version" in status else 1000
+    return written_ms >= _applied_ms(resource) + margin_ms
 
 
 def _may_have_rotated(resource: Resource, by_ms: int) -> bool:
     """The status has the rotation as it was before a new spec. Only after an undone canary does it follow the store."""
     status = resource.get("status") or {}
-    if not (rotation := status.get("rotation")):
+    rotation = status.get("rotation")
+    if not rotation:
         return False
     next_ms = _timestamps.milliseconds(rotation["nextRotation"])
     if reconcile.current_condition(resource).get("reason") == reconcile.UNDONE:
@@ -96,6 +102,7 @@ def _may_have_rotated(resource: Resource, by_ms: int) -> bool:
 
 
 def _applied_ms(resource: Resource) -> int:
+    """Return when the spec was last applied. Kubernetes records that only for each manager of its fields."""
     metadata = resource["metadata"]
     times = [each.get("time") for each in metadata.get("managedFields") or () if "f:spec" in each.get("fieldsV1", ())]
     return max(map(_timestamps.milliseconds, [metadata.get("creationTimestamp"), *times]))

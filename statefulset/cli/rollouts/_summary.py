@@ -50,7 +50,9 @@ def _summarize_pods(progress: Rollout) -> str:
     subject = f"{progress.name} version {progress.version}"
     pods = progress.counted
     canary = progress.canary
-    if progress.unused and not (canary and (canary.is_replacing_pods or canary.is_paused)):
+    # Such a canary goes on without a pod, so its stage matters more than that nothing uses the secret.
+    canary_waits = canary is not None and (canary.is_replacing_pods or canary.is_paused)
+    if progress.unused and not canary_waits:
         return f"{subject}: {_describe_disuse(progress)}"
     total = output.counted(len(pods), "pod")
     failed = sum(1 for pod in pods if pod.notification_failed)
@@ -88,7 +90,8 @@ def _describe_stage(canary: Canary, pods: list[Standing]) -> str:
     total = output.counted(len(pods), "pod")
     if canary.is_paused:
         holders = sum(1 for pod in pods if pod.version == canary.version and not pod.outside_canary)
-        return f"in a paused canary: {holders} of {total} {'has' if 1 in (holders, len(pods)) else 'have'} it"
+        verb = "has" if holders == 1 or len(pods) == 1 else "have"
+        return f"in a paused canary: {holders} of {total} {verb} it"
     if canary.is_replacing_pods:
         started = sum(1 for pod in pods if pod.started_on_trial)
         return f"{_describe_restarts(canary)}: {started} of {total} started with it"

@@ -32,7 +32,7 @@ def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
         why += f"; its restart is not waited for: {obstacle}"
     if kubernetes_node := progress.stranded_on(pod):
         why = f"its Kubernetes node {kubernetes_node} is NotReady"
-    detail = "" if started.endswith(_UNTIL_REPLACED) and pod.is_restart_due else pod.detail
+    detail = "" if _may_use_old_version(pod) and pod.is_restart_due else pod.detail
     return (
         f"{pod.namespace}/{pod.pod}",
         pod.serviceaccount,
@@ -40,6 +40,14 @@ def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
         "-" if pod.version is None else str(pod.version),
         ": ".join(filter(None, (why, detail))) + ("" if pod.counts else " (not waited for)"),
     )
+
+
+def _may_use_old_version(pod: Standing) -> bool:
+    """Return whether the application may keep a version that its files do not have, until the pod is replaced."""
+    if not pod.pinned or pod.started_on_trial or pod.in_use == (pod.version or 0):
+        return False
+    started_without_secret = pod.in_use == 0
+    return pod.login_ended or not started_without_secret
 
 
 def _describe_startup_version(pod: Standing, is_canary_running: bool) -> str:

@@ -33,8 +33,13 @@ def orders(canary: Canary) -> list[FirstPod]:
 
 def awaited_stateful_sets(canary: Canary) -> list[tuple[str, Workload]]:
     """Return the StatefulSets whose first pod is awaited without an order, each after its namespace."""
-    names = (first.workload.partition("/StatefulSet/") for first in canary.first_pods if not first.evict_uid)
-    return [(namespace, ("StatefulSet", name)) for namespace, _, name in names if name]
+    awaited: list[tuple[str, Workload]] = []
+    for first in canary.first_pods:
+        namespace, _, kind_and_name = first.workload.partition("/")
+        kind, _, name = kind_and_name.partition("/")
+        if kind == "StatefulSet" and name and not first.evict_uid:
+            awaited.append((namespace, (kind, name)))
+    return awaited
 
 
 def first_pod(spec: Mapping[str, Any], rejected: Iterable[Metadata], listed: Iterable[Metadata]) -> Metadata | None:
@@ -52,7 +57,8 @@ def first_pod(spec: Mapping[str, Any], rejected: Iterable[Metadata], listed: Ite
 
 def _is_last_ready(namespace: Namespace, workload: Workload, pod: Metadata) -> bool:
     ready = (each["uid"] for each, is_ready in namespace.readiness(workload) if is_ready)
-    return list(itertools.islice(ready, 2)) == [pod["uid"]]
+    first_two = list(itertools.islice(ready, 2))  # a second Ready pod settles it, so the others are not read
+    return first_two == [pod["uid"]]
 
 
 def evict(namespace: Namespace, workload: Workload, pod: Metadata, cause: str, obstacles: ObstacleReporter) -> bool:

@@ -87,10 +87,14 @@ def outdated(
         if receipt.notify == _sentences.RESTART_DUE or pod["name"] in rejected:
             state.pods.append(pod)
         if receipt.error not in (reasons.NO_SPACE, reasons.WRITE_FAILED):  # such a pod is not waited for
-            versions = state.versions = state.versions or {}
-            # Record the first version that is seen of each secret, and note whether this pod has another.
-            relied_on = {name: version for name, version in merge.relied_on(receipt).items() if name not in paused}
-            state.mixed |= any(versions.setdefault(name, version) != version for name, version in relied_on.items())
+            state.versions = state.versions or {}
+            for name, version in merge.relied_on(receipt).items():
+                if name in paused:
+                    continue
+                first_seen = state.versions.setdefault(name, version)
+                if version != first_seen:
+                    state.mixed = True
+                    break
     for state in workloads.values():
         if state.versions is None:
             state.cannot_start = state.cannot_start or "none of its pods can write the current files"

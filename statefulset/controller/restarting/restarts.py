@@ -264,6 +264,7 @@ class Restarts:
         if first is not None and may_evict(self._api, namespace.name):
             receipt = receipts[first["name"]]
             is_refused = self._remove_first_pod(namespace, workload, document, first, receipt.serviceaccount)
+            # A pause may have restarted the workload because it allows no eviction. Only a restart undoes that.
             if is_refused and restart_canary.is_restarted_since(spec, self._versions.rejected_since_ms(receipt)):
                 self._replace_rejected(namespace, workload, document, outdated, rejected)
         elif not plan.is_under_way(spec, replaceable):

@@ -94,18 +94,20 @@ class RestartSteps:
 
     def report_unready(self, namespace: Namespace, workload: Workload, pods: list[Metadata]) -> None:
         """Say how to replace those of a StatefulSet's outdated `pods` that keep it from replacing any."""
-        document = self.read(namespace, workload, pods) if pods and workload[0] == "StatefulSet" else None
-        if document is None or not waits_for_unready_pods(workload[0], document["spec"]):
+        kind, _ = workload
+        if kind != "StatefulSet" or not pods:
             return
-        if rolling_update.available(workload[0], document) >= document["spec"].get("replicas", 1):
+        document = self.read(namespace, workload, pods)
+        if document is None or not waits_for_unready_pods(kind, document["spec"]):
             return
+        if rolling_update.available(kind, document) >= document["spec"].get("replicas", 1):
+            return  # all its pods are Ready, so they need not be read
         outdated = {pod["uid"] for pod in pods}
         unready = [pod for pod, is_ready in namespace.readiness(workload) if pod["uid"] in outdated and not is_ready]
+        why = "it waits for this pod to be Ready; if the pod needs the new value for that, delete it"
         for pod in unready[:MAX_PODS_PER_WORKLOAD]:
-            why = "it waits for this pod to be Ready; if the pod needs the new value for that, delete it"
-            self.obstacles.report(
-                namespace.name, workload, [pod], f"{why}: {delete_command(namespace.name, pod['name'])}"
-            )
+            command = delete_command(namespace.name, pod["name"])
+            self.obstacles.report(namespace.name, workload, [pod], f"{why}: {command}")
 
     def restart(
         self,

@@ -36,15 +36,17 @@ class CanaryRestarts:
         self, namespace: Namespace, admitted: Mapping[str, Set[str]], receipts: Receipts, secret: str, canary: Canary
     ) -> None:
         """Evict and restart what a canary waits for in one namespace. `admitted` has service accounts by namespace."""
-        evictions = [first for first in restart_evictions.orders(canary) if first.namespace == namespace.name]
+        orders = [first for first in restart_evictions.orders(canary) if first.namespace == namespace.name]
         awaited = [each for name, each in restart_evictions.awaited_stateful_sets(canary) if name == namespace.name]
         accounts = admitted.get(namespace.name)
         # A version is held, and cannot be tried, until it has been applied to the secret's external system.
-        if not (evictions or awaited or accounts) or self._versions.is_held(secret):
+        if not (orders or awaited or accounts) or self._versions.is_held(secret):
             return
-        for first in evictions:
-            make_room = self._restart_for_first_pod if first.restart else self._make_room
-            make_room(namespace, receipts, first, secret, canary)
+        for first in orders:
+            if first.restart:  # the canary is paused, and no workload can spare a pod
+                self._restart_for_first_pod(namespace, receipts, first, secret, canary)
+            else:
+                self._make_room(namespace, receipts, first, secret, canary)
         for workload in awaited:
             self._report_unready(namespace, receipts, workload, secret, canary)
         if accounts:
@@ -68,10 +70,15 @@ class CanaryRestarts:
     ) -> None:
         """Restart the workload of the pod that the store has named. Only one new pod gets the canary's version."""
         pod = next((pod for pod in namespace.pods if pod["name"] == first.restart), None)
-        if pod is not None and (receipt := receipts.get(pod["name"])) is not None:
-            candidates = self._candidates(namespace, {receipt.serviceaccount}, receipts, secret, canary)
-            own = [each for each in candidates if each.workload == namespace.workload_of(pod)]
-            self._try_version(namespace, receipts, own, secret, canary)
+        if pod is None:
+            return  # it has been replaced already
+        receipt = receipts.get(pod["name"])
+        if receipt is None:
+            return  # no store node has confirmed its service account
+        candidates = self._candidates(namespace, {receipt.serviceaccount}, receipts, secret, canary)
+        # Other workloads may share that service account, and a pause restarts only this one.
+        own = [each for each in candidates if each.workload == namespace.workload_of(pod)]
+        self._try_version(namespace, receipts, own, secret, canary)
 
     def _make_room(
         self, namespace: Namespace, receipts: Receipts, first: FirstPod, secret: str, canary: Canary

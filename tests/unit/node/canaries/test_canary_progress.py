@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from node.canaries._undo import Undo
 from node.canaries.progress import (
     MIN_WAVE_SECONDS,
     NO_POD_SECONDS,
@@ -16,7 +17,7 @@ from node.canaries.progress import (
     CanaryProgress,
     Rollback,
 )
-from node.canaries.report import CanaryReport, WaitingPod
+from node.canaries.report import CanaryReport, Failure, WaitingPod
 from node.model.answers import blamed_namespace
 from node.store.canary import OVER, POD_NUMBERS
 
@@ -96,6 +97,27 @@ def test_missing_report_delays_the_wave_and_then_causes_a_rollback(
     undone = course.decide(record, heard, PROGRESS_TIMEOUT_SECONDS)
     assert isinstance(undone, Rollback) and undone.why.startswith(why)
     assert blamed_namespace(undone.why) == ("shop" if "/" in why else ""), "other teams must not see this pod's name"
+
+
+@pytest.mark.parametrize(
+    ("report", "pod"),
+    [
+        (tried(failure_message="shop/web-4: 500", failures=(Failure("shop/web-4", "500", True),)), "shop/web-4"),
+        (tried(failure_message="shop/web-4: 500"), "shop/web-4"),
+        (tried(waiting_count=1, oldest_waiting=WaitingPod("shop/web-4", "no_space")), "shop/web-4"),
+        (tried(admitted_count=0), "shop/web-4"),
+        (None, ""),
+    ],
+    ids=["failure", "failure at a node of 0.3.0", "silent pod", "vanished pod", "silent node"],
+)
+def test_undo_names_the_pod_that_caused_it(make_record: Any, report: CanaryReport | None, pod: str) -> None:
+    course = CanaryProgress()
+    record = make_record(**ONE)
+    course.next_step(record, {"b": tried()}, 0)
+    course.next_step(record, {"b": report}, 0)
+    undo = course.next_step(record, {"b": report}, PROGRESS_TIMEOUT_SECONDS)
+    assert isinstance(undo, Undo)
+    assert undo.pod == pod
 
 
 def test_wave_does_not_time_out_while_more_pods_become_healthy(make_record: Any) -> None:
