@@ -120,7 +120,13 @@ class CanaryDriver:
         extra_failover_seconds: Callable[[str], float] = lambda member: 0.0,
         build_undo: Callable[[commands.Origin, Record, str], commands.Undo] | None = None,
     ) -> None:
-        """`name` is the store node's. `build_undo` builds an undo after which an applier accepts the canary's login."""
+        """Create the driver for the store node called `name`.
+
+        `connected` returns the status of a secret in each pod that is connected to this node, and `receipts` what the
+        sidecars of those pods last acknowledged. `departed` returns the last receipts of the pods that have recently
+        disconnected. `observer` reads the status of pods from the API server. `build_undo` builds an undo after which
+        an applier still accepts the canary's login.
+        """
         self._build_undo = build_undo
         self._extra_failover_seconds = extra_failover_seconds
         """Returns how much longer than NODE_AWAY_SECONDS the pods of a member need, as in a large store."""

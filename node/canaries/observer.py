@@ -107,6 +107,7 @@ class PodObserver:
         return watch.replicas if (watch := self._watches.get(record.name)) else {}
 
     def keep_only(self, secrets: Collection[str]) -> None:
+        """Stop observing every secret that is not in `secrets`."""
         for name in self._watches.keys() - set(secrets):
             if task := self._watches.pop(name).task:
                 task.cancel()

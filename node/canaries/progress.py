@@ -209,6 +209,7 @@ class CanaryProgress:
         return pod in self._departed_pods(DepartureKind.UNABLE)
 
     def _departed_pods(self, *kinds: DepartureKind) -> list[str]:
+        """Return the pods whose latest departure is of one of these kinds."""
         return [pod for pod, departure in self._departures.items() if departure.kind in kinds]
 
     def _decide_vacant(

@@ -4,6 +4,9 @@ A sidecar says goodbye when its pod is shut down, as in a rolling update or a dr
 application was doing with the new version. Pods are ordered by `pod_number`.
 
 A report is announced as nested arrays. Nodes of older releases read them, so fields may only be appended.
+
+In a Standing, `well` is the application's health (None if unknown), and `counts` says whether a rollout waits for the
+pod.
 """
 
 from __future__ import annotations

@@ -94,6 +94,7 @@ class Update:
         self._conclude(phase, is_running, is_overdue=now - self._progress_at >= self._patience(is_running))
 
     def _running_phase(self, new: Mapping[str, HolderState], old: Sequence[Pod]) -> Phase:
+        """Return the phase of a workload in which some new pod runs."""
         if not any(new.get(uid) in _RUNNING for uid in self._awaited):
             self._awaited = set(new) if not old and HolderState.HEALTHY in new.values() else set()
         states = {new.get(uid) for uid in self._awaited or new}
@@ -104,6 +105,7 @@ class Update:
         return Phase.PASSED if self._awaited and HolderState.PENDING not in states else Phase.UPDATING
 
     def _idle_phase(self, canary: Canary, has_new: bool, old: Sequence[Pod], listing: Listing) -> Phase:
+        """Return the phase of a workload in which no new pod runs."""
         if has_new:
             return Phase.PENDING
         if not old:

@@ -7,7 +7,9 @@ A Kubernetes node without power cannot be told apart from a partitioned one, so 
 a rollout does not wait for it, but it may still be running with its old files. Any other running pod without a
 connection is *cut off* (cut_off.py). A rollout waits for it, unless it is another team's and does not name the secret.
 
-A rollout waits for the pods whose report has `counts` set.
+A rollout waits for the pods whose report has `counts` set. Its `away` maps each stranded pod to its Kubernetes node,
+and it is `accounted` once its pods have been compared with a full list from Kubernetes. `amended` copies a report with
+some fields changed.
 """
 
 from __future__ import annotations

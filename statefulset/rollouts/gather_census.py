@@ -1,6 +1,9 @@
 """Asks the API server which pods exist, for census.py. A request that fails leaves its result unknown.
 
 Single objects are fetched as lists too, because safe-control may list pods and Nodes but not get them.
+
+A pod's `machine` is its Kubernetes node, and it is `abandoned` if its status shows that this node is NotReady. `HIDDEN`
+replaces the namespace of a pod that the caller may not see.
 """
 
 from __future__ import annotations
@@ -152,6 +155,7 @@ class PodLookup:
 
 
 def _run_in_batches(calls: Sequence[Callable[[], Result]]) -> list[Result]:
+    """Run the calls concurrently in limited batches, and return their results in order."""
     return [
         result
         for first in range(0, len(calls), MAX_CONCURRENT_REQUESTS)

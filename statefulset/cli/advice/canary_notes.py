@@ -1,6 +1,8 @@
 """Reports after a write with a canary which pods will try a value, and what prevents others from it.
 
 The write has already succeeded, so a check that fails or takes too long causes only a warning.
+
+`HIDDEN` replaces the namespace of a pod that the user may not see.
 """
 
 from __future__ import annotations

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 
 def warn_of_lone_applier(before: Secret, grants: Sequence[str]) -> None:
+    """Warn if a revocation has left only the applier with a grant."""
     if warning := takeover.describe_lone_applier(before, KEPT, grants):
         output.note(f"warning: {warning}")
 

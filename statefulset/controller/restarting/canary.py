@@ -37,6 +37,7 @@ class Candidate:
 
     @property
     def is_rolled_out(self) -> bool:
+        """Whether the workload's last rolling update is complete."""
         return rolling_update.is_rolled_out(self.workload[0], self.document)
 
     @property

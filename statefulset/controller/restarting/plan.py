@@ -55,11 +55,13 @@ def summary(pod: Metadata) -> Metadata:
 
 
 def without(pods: Iterable[Metadata], excluded: Iterable[Metadata]) -> list[Metadata]:
+    """Return the pods of one namespace that are not among `excluded`."""
     names = {pod["name"] for pod in excluded}
     return [pod for pod in pods if pod["name"] not in names]
 
 
 def controller_of(pod: Metadata) -> Workload:
+    """Return the pod's controller, or the pod itself if it has none."""
     kind, name = owner(pod)
     return (kind, name) if kind else (POD, pod["name"])
 

@@ -1,4 +1,8 @@
-"""Asks the store what a restart needs to know about the versions of secrets. Every method may raise ClientError."""
+"""Asks the store what a restart needs to know about the versions of secrets. Every method may raise ClientError.
+
+While `secret.applying` is set, only the applier gets the newest version, and applications get the version
+`applying.released`.
+"""
 
 from __future__ import annotations
 
@@ -174,6 +178,7 @@ class Versions:
         return list(filter(self.rejected_in, (replace(each, started=each.placed) for each in exited)))
 
     def _secret(self, name: str) -> Secret | None:
+        """Return the secret's metadata, or None if it does not exist."""
         if name not in self._secrets:
             try:
                 self._secrets[name] = self._store.get(routes.GET_SECRET, name)

@@ -80,6 +80,7 @@ def _with_readiness(resource: Resource, status: Status, stored: Secret | None, n
 
 
 def _find(status: Status) -> Mapping[str, Any]:
+    """Return the status's WaitingForApplier condition, or {} if it has none."""
     return next((condition for condition in status.get("conditions") or () if condition["type"] == TYPE), {})
 
 

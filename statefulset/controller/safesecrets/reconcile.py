@@ -427,6 +427,7 @@ def seconds_until_rotation(stored: Secret | None, now_ms: float) -> float:
 
 
 def ready_condition(status: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the status's Ready condition, or {} if it has none yet."""
     return next((condition for condition in status.get("conditions") or () if condition["type"] == "Ready"), {})
 
 

@@ -1,6 +1,8 @@
 """Reconciles a SafeSecret: carries out the actions from reconcile.py against the API server and the store.
 
 Each step is idempotent, and is followed by reading the resource again, since somebody else may have changed it.
+
+The secret's history *marks* each version that did not pass its canary, or that was *untried* by any pod.
 """
 
 from __future__ import annotations

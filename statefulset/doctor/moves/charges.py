@@ -51,6 +51,7 @@ def of_live_pod(pod: Mapping[str, Any]) -> LivePod | None:
 
 
 def of(spec: Mapping[str, Any]) -> Charge:
+    """Return the charge of a pod with this spec."""
     limited = _limits_as_requests(spec)
     for group in ("initContainers", "containers"):
         limited[group] = list(map(_limits_as_requests, spec.get(group) or ()))

@@ -28,6 +28,7 @@ _BEFORE_WORKLOADS: Final = frozenset({"NetworkPolicy", "ResourceQuota", "LimitRa
 
 
 def dig_list(value: Any, *path: str | int) -> list[Any]:
+    """Return the list at this path, or an empty one if anything else is there."""
     found = dig(value, *path)
     return found if isinstance(found, list) else []
 

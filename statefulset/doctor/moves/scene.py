@@ -124,6 +124,7 @@ class Scene:
         return self.unread.get((kind, namespace)) or self.unread.get((kind, ""), "")
 
     def secret(self, name: str) -> Secret | Unknown | None:
+        """Return the store's secret of this full name."""
         listed = self.stored.get(name.partition("/")[0], {})
         return listed if isinstance(listed, Unknown) else listed.get(name)
 
@@ -133,6 +134,7 @@ class Scene:
             yield from () if isinstance(listed, Unknown) else (each for each in listed.values() if not each.deleted)
 
     def secret_object(self, kind: str, name: str) -> Object | None:
+        """Return the Secret or SafeSecret of this full name."""
         namespace, _, short_name = name.partition("/")
         return self.objects.get((kind, namespace, short_name))
 
