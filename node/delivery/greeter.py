@@ -310,6 +310,7 @@ class Greeter:
             tries_at_startup=hello.tries_at_startup and bool(identity.pod_uid),
             notify_kind=hello.notify_kind if hello.notify_kind in NOTIFY_KINDS else "",
             verifies=hello.verifies,
+            holds=hello.holds,
             optional=frozenset(hello.optional),
             excluded=frozenset(hello.excluded),
             is_new=hello.index == 0 and not hello.have,

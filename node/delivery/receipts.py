@@ -101,6 +101,8 @@ class Receipt:
     """Whether it reports that it has a `verify` check."""
     trial_indexes: Mapping[str, int] | None = None
     """By secret, the log index from which its files have the version on trial, as far as this node knows."""
+    holds: bool = False
+    """Whether its `verify` check has `hold=yes`."""
 
     @property
     def key(self) -> tuple[str, str, str]:
@@ -143,6 +145,7 @@ class Receipt:
             tries_at_startup=self.tries_at_startup,
             notify_kind=self.known_notify_kind,
             verifies=self.verifies,
+            holds=self.holds,
             named=() if self.volume is None else tuple(sorted(self.volume.named)),
             left_out=0 if self.volume is None else self.volume.share.left_out.count,
             error=self.error,

@@ -45,6 +45,7 @@ SHUTDOWN_GRACE_MS: Final = 15_000
 containers to stop. It is unhealthy only if it is still connected after this time."""
 RECEIPTS_PER_TURN: Final = 512
 """How many receipts are evaluated in one iteration of the event loop, which serves thousands of streams."""
+_NO_REPORT: Final = m.Report()
 
 Item = TypeVar("Item")
 
@@ -229,7 +230,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         is_healthy = None  # its sidecar cannot see whether the application has started
     # An application that has not started has not read any version yet.
     pinned = pinned and _has_started(receipt, due.name)
-    notify = "" if receipt.report is None else receipt.report.notify
+    report = receipt.report or _NO_REPORT
     return Standing(
         pod=receipt.pod,
         namespace=receipt.namespace,
@@ -246,7 +247,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         well=is_healthy,
         unwell=problem,
         # A sidecar of 0.2.0 shows it only by asking for a restart.
-        pinned=pinned or notify == _sentences.RESTART_DUE,
+        pinned=pinned or report.notify == _sentences.RESTART_DUE,
         in_use=_in_use(due.name, receipt) if pinned else None,
         init=receipt.mode == "init",
         started_on_trial=on_trial,
@@ -255,6 +256,10 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         verifies=receipt.verifies,
         outside_canary=is_applier or (pinned and not _uses(receipt, due.name)),
         lacks_secret=_lacks_secret(receipt),
+        holds=receipt.holds,
+        held=report.held,
+        held_version=report.held_for.get(newest.name, 0),
+        verified=report.verified.get(newest.name) == newest.version,
     )
 
 

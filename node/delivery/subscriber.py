@@ -78,6 +78,8 @@ class Subscription:
     """How it notifies its application, or "" if it is too old to report that."""
     verifies: bool = False
     """Whether it reports that it has a `verify` check."""
+    holds: bool = False
+    """Whether that check has `hold=yes`."""
 
 
 class Send(Struct, frozen=True, gc=False):
@@ -154,6 +156,7 @@ class Subscriber:
         "excluded",
         "from_other_store",
         "held",
+        "holds",
         "id",
         "index",
         "inherited",
@@ -209,6 +212,7 @@ class Subscriber:
         self.tries_at_startup = subscription.tries_at_startup
         self.notify_kind = subscription.notify_kind
         self.verifies = subscription.verifies
+        self.holds = subscription.holds
         self.instance = subscription.instance
         self.agent = subscription.agent
         self.mode = subscription.mode
@@ -458,5 +462,6 @@ class Subscriber:
             tries_at_startup=self.tries_at_startup,
             notify_kind=self.notify_kind,
             verifies=self.verifies,
+            holds=self.holds,
             trial_indexes=self.trial_indexes,
         )

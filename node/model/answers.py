@@ -370,6 +370,7 @@ class Pod(Answer, frozen=True, kw_only=True):
         doc("How its application is notified: none, signal, http or restart. Before 0.5.0, empty until one is `sent`."),
     ] = ""
     verifies: Annotated[bool, doc("Its sidecar reports that it has a `verify` check.")] = False
+    holds: Annotated[bool, doc("Its sidecar reports that its `verify` check has `hold=yes`.")] = False
 
 
 Trouble = Annotated[str | None, doc("What failed and why; null if the sidecar is too old to report it.")]
@@ -449,6 +450,9 @@ class Standing(Pod, frozen=True, kw_only=True):
     ] = False
     login_ended: Annotated[bool, doc("The secret does not accept the values of `in_use` any more.")] | UnsetType = UNSET
     lacks_secret: Annotated[bool, doc("A new pod like this one would wait for a missing secret.")] | UnsetType = UNSET
+    held: Annotated[str, doc("While `hold=yes` keeps it from becoming Ready: the last answer of `verify`.")] = ""
+    held_version: Annotated[int, doc("The version of this secret for which it is held; 0 for none.")] = 0
+    verified: Annotated[bool, doc("It was held for the newest version, and `verify` has passed with it.")] = False
 
     @property
     def is_restart_due(self) -> bool:

@@ -117,6 +117,11 @@ def verifies(pod: AnyPod, store: str) -> bool:
     )
 
 
+def holds(pod: AnyPod, store: str) -> bool:
+    """Return whether the pod has `hold=yes`. Only its sidecar's report shows whether the image supports that."""
+    return any(mode == "run" and env.get("SAFE_HOLD") == "true" for mode, env in _sidecars(pod, store))
+
+
 def notify_kind(pod: AnyPod, store: str) -> str:
     """Return how a long-running sidecar notifies the pod's application: none, signal, http or restart."""
     kinds = (_first_word(env.get("SAFE_NOTIFY", "")) for mode, env in _sidecars(pod, store) if mode == "run")

@@ -197,7 +197,9 @@ def parse_verify(text: str) -> VerifyRule | None:
     what = words[1].upper()
     target = words[2]
     check_request(what, target)
-    rule = VerifyRule(kind, what, target, **parse_options(words[3:], _parse_verify_option))
+    options = parse_options(words[3:], _parse_verify_option)
+    options.pop("hold", None)  # see asks_for_hold()
+    rule = VerifyRule(kind, what, target, **options)
     if rule.delay >= rule.within:
         raise ValueError(
             f"delay={rule.delay:g} leaves no time for a check: it must be less than within={rule.within:g}"
@@ -205,11 +207,22 @@ def parse_verify(text: str) -> VerifyRule | None:
     return rule
 
 
+def asks_for_hold(text: str) -> bool:
+    """Return whether a verify rule has `hold=yes`. Raises ValueError."""
+    if parse_verify(text) is None:
+        return False
+    return bool(parse_options(text.split()[3:], _parse_verify_option).get("hold"))
+
+
 def _parse_verify_option(word: str) -> tuple[str, float]:
     """Parse one `key=value` option of SAFE_VERIFY. Raises ValueError."""
     key, _, value = word.partition("=")
+    if key == "hold":
+        if value not in ("yes", "no"):
+            raise ValueError("hold must be yes or no")
+        return key, value == "yes"
     if key not in _VERIFY_RANGES_SECONDS:
-        raise ValueError(f"{word[:40]!r} is not within=SECONDS, delay=SECONDS or timeout=SECONDS")
+        raise ValueError(f"{word[:40]!r} is not within=SECONDS, delay=SECONDS, timeout=SECONDS or hold=yes")
     return key, seconds(key, value, *_VERIFY_RANGES_SECONDS[key])
 
 

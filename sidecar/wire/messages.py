@@ -85,6 +85,8 @@ class Hello(Declared):
     """The secrets that the pod does not want, even if they are granted."""
     removed: Annotated[Versions, OMIT_EMPTY] = field(default_factory=dict)
     """The last versions of a few secrets that were removed from the files. The pod accepts no older ones."""
+    holds: Annotated[Flag, OMIT_EMPTY] = False
+    """The pod is not Ready until its health check passes, if it starts with a version in `Sync.trials`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +125,12 @@ class Report(Declared):
     last version that the file held if the secret's own change excluded it, and otherwise to 0. Receipt encodes this
     field.
     """
+    held: Annotated[Text, OMIT_EMPTY] = ""
+    """While the pod is kept from becoming Ready: the last answer of its health check, or that there is none."""
+    held_for: Annotated[Versions, OMIT_EMPTY] = field(default_factory=dict)
+    """The versions on trial that it started with, while it is held."""
+    verified: Annotated[Versions, OMIT_EMPTY] = field(default_factory=dict)
+    """The versions on trial that it started with, once the health check has passed with them."""
 
     def to_body(self) -> dict[str, Any]:
         """Encode the report, omitting or truncating lists that would not fit into the RECEIPT's frame."""
@@ -138,6 +146,13 @@ class Report(Declared):
         if self.missing:
             del body["missing"][MAX_UNRENDERED:]
         return body
+
+    @classmethod
+    def from_body(cls, body: codec.Body) -> Self:
+        """Decode a report without `omitted`, which Receipt decodes. Raises ProtocolError."""
+        *before_omitted, held, held_for, verified = codec.decode(cls, body)
+        values = [*before_omitted, {}, held, held_for, verified]
+        return cls(*values)
 
 
 @dataclass(frozen=True, slots=True)
@@ -282,6 +297,8 @@ class Sync(Declared):
     stale: Flag
     full: Flag
     """Whether the secrets named on this stream are the complete set, so that the client must remove all others."""
+    trials: Annotated[Mapping[str, int] | None, codec.secret_versions(1), OPTIONAL] = None
+    """The client's versions that have not passed their canary. None without `Hello.holds`, and from an older node."""
 
 
 @dataclass(frozen=True, slots=True)
