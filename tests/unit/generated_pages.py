@@ -47,12 +47,13 @@ METRICS = """\
 
 <!-- Generated from node/api/metrics.py and the alert rules. Edit those, and run: {command} -->
 
-Each store node serves these at `/metrics` on port 8500, to a client [with a token](../operating.md#monitoring). Sidecars
-and `safe-control` have none. A metric that says "whether" is 1 or 0. The `raftsafe_kms_` metrics exist only with a
+Each store node serves these metrics at `/metrics` on port 8500, to a client
+[with a token](../operating.md#monitoring). Sidecars and `safe-control` have no metrics. If a description starts with
+"whether", the metric is 1 for yes and 0 for no. The `raftsafe_kms_` metrics exist only with a
 [KMS plugin](../kms.md).
 
-No label names a secret, a pod or a user. `secret_namespace` covers the {largest} largest namespaces and the {fullest} nearest
-to a [quota](../access.md#quotas).
+No label names a secret, a pod or a user. Metrics with the label `secret_namespace` are reported only for the
+{largest} largest namespaces, and for the {fullest} that are nearest to their [quota](../access.md#quotas).
 
 | Metric | Type | Labels | Meaning | Used by the [alerts](alerts.md) |
 |---|---|---|---|---|
@@ -63,15 +64,16 @@ ALERTS = """\
 
 <!-- Generated from statefulset/components/monitoring/alerts.yaml. Edit that, and run: {command} -->
 
-These come with [monitoring](../install.md#6-monitor-the-store). A critical alert should page someone, and a warning can wait
-until morning. In a firing alert, names and numbers replace N and the other words in capitals, such as NAMESPACE.
+These Prometheus alerts are installed with [monitoring](../install.md#6-monitor-the-store). A critical alert should page
+someone, and a warning can wait until morning. N and the other words in capitals, such as NAMESPACE, are placeholders
+for the numbers and names in a firing alert. [Concepts](../concepts.md) defines terms such as voter and applier.
 
 | Alert | Severity | Meaning | Remedy |
 |---|---|---|---|
 {rows}
 
-`RaftsafeControlDown` and `RaftsafeVotersShareMachine` require kube-state-metrics. Unlike `safe doctor`, the latter
-ignores tolerations, node selectors and affinity.
+`RaftsafeControlDown` and `RaftsafeVotersShareMachine` require kube-state-metrics. When `RaftsafeVotersShareMachine`
+looks for a free Kubernetes node, it ignores tolerations, node selectors and affinity. `safe doctor` considers them.
 """
 PLACEHOLDERS = {
     r"\{\{ range .*\{\{ end \}\}": " NAMESPACES.",
