@@ -85,6 +85,10 @@ PLACEHOLDERS = {
     r"\{\{ \$labels\.(?:secret_)?(\w+) \}\}": lambda label: label[1].upper(),
 }
 """What the page shows for each of Prometheus' template expressions. The first match applies."""
+COMMAND_IN_ALERT = re.compile(
+    r"\bsafe (?:--store-namespace NAMESPACE )?(?:(?:backup|quota|rollout) )?[a-z]+(?: [A-Z/]+\b| --[a-z-]+)*"
+    r"|\bkubectl .*?(?=\.(?: |$))"
+)
 
 
 def code(names: Iterable[str], separator: str = ", ") -> str:
@@ -152,10 +156,16 @@ def with_placeholders(text: str) -> str:
     return text
 
 
+def with_commands_as_code(text: str) -> str:
+    """An alert is plain text, in which it is hard to see where a command ends."""
+    return COMMAND_IN_ALERT.sub(r"`\g<0>`", text)
+
+
 def alerts() -> str:
     rows = []
     for rule in sorted(alert_rules(), key=lambda rule: (rule["labels"]["severity"], rule["alert"])):
         summary, remedy = (with_placeholders(rule["annotations"][key]) for key in ("summary", "remedy"))
+        remedy = with_commands_as_code(remedy)
         rows.append(f"| `{rule['alert']}` | {rule['labels']['severity']} | {summary} | {remedy} |")
     return ALERTS.format(command=COMMAND, rows="\n".join(rows))
 

@@ -99,7 +99,7 @@ def mark_workload(control):
             yield from control.patch_workloads({"metadata": {part: marks}})
 
 
-@row("Change those with which Kubernetes, `kubectl apply`, OpenShift, Keel or Jaeger's operator would change its pods")
+@row("Change workload metadata that makes Kubernetes, `kubectl apply`, OpenShift, Keel or Jaeger change its pods")
 def instruct_controller(control):
     for marks in (
         {"annotations": {"deprecated.deployment.rollback.to": "1"}},

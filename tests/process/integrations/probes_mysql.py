@@ -227,7 +227,7 @@ def lock_at_once(it):
     return found
 
 
-@probe("The applier passes on only what it has the right to")
+@probe("The applier copies only the privileges and settings that it may grant")
 def grant_what_the_applier_lacks(it):
     it.change("GRANT PROCESS ON *.* TO {app}")
     found = any("PROCESS" in line for (line,) in it.run("SHOW GRANTS"))
@@ -249,7 +249,7 @@ def set_a_password(it):
     return it.works(login=(it.tenant.user, "by hand"))
 
 
-@probe("The secret's password returns beside one that you set by hand")
+@probe("If you set a password by hand, the applier adds the secret's password again")
 def use_both_passwords(it):
     by_hand = it.tenant.user, "by hand"
     found = it.works(login=by_hand) and it.works()

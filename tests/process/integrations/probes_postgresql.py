@@ -15,7 +15,7 @@ from .programs import HOST, until
 
 PROBES = Probes()
 probe = PROBES.add
-OLD = "The same happens after `DISCARD ALL`, and on 16.5 and 17.1 always"
+OLD = "The session acts as the generated user after `DISCARD ALL`, and always on 16.5 and 17.1"
 OWNERS = "SELECT DISTINCT relowner = '{app}'::regrole FROM pg_class WHERE relnamespace = 'public'::regnamespace"
 
 
@@ -100,7 +100,7 @@ def create_a_table_that_another_role_reads(it):
     return _default_privileges_apply(it)
 
 
-@probe("After `SET ROLE NONE`, the session acts as the login")
+@probe("After `SET ROLE NONE`, the session acts as the generated user")
 def create_a_table_after_set_role_none(it):
     return _default_privileges_apply(it, "SET ROLE NONE")
 
@@ -192,7 +192,7 @@ def _replicates(it):
     return code, tool(it, "psql replication=database -c IDENTIFY_SYSTEM")[0]
 
 
-@probe("The applier passes on only what it has the right to")
+@probe("The applier copies only the privileges and settings that it may grant")
 def replicate(it):
     return _replicates(it)
 
