@@ -65,7 +65,7 @@ def move(names: tuple[str, ...], back: bool, file: Path, stated: tuple[str, ...]
     with Client(target.store, timeout) as client:
         secrets = [Copies(name, client, target.user.api) for name in names]
         steps = Move(secrets, helm, values_file, target, timeout)
-        if back:  # noqa: SIM108 - both branches write, which an expression would hide
+        if back:
             result = steps.back()
         else:
             result = steps.forward(entrypoints)
