@@ -43,6 +43,7 @@ collect_ignore = [
     "test_platforms.py",
     "test_kms.py",
 ]  # these need an empty cluster, and run only when named
+collect_ignore.append("shop")  # `python -m tests.e2e.shop` runs it
 
 
 @pytest.hookimpl(hookwrapper=True)

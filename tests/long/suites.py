@@ -42,6 +42,8 @@ SUITES: Final = (
         for release in (RELEASES[0], RELEASES[1], RELEASES[-1])
     ),
     Suite("applications", installers=(LAB, INTEGRATIONS)),
+    Suite("shop", installers=(LAB,)),
+    Suite("shop-without-hold", "--hold no", (LAB,), environment="shop"),
     *(Suite(name, installers=(LAB,)) for name in ("charts", "twins", "healing", "machines", "combined", "release")),
     Suite("integrations", "-m nightly", (LAB, INTEGRATIONS, "tests/process/integrations/install-older-databases")),
     Suite("years", installers=(LAB, "tests/process/years/install")),

@@ -31,6 +31,7 @@ SCHEDULED_ONLY = {
     "combined": "repeats the operations and faults of CI in pairs",
     "twins": "repeats the power cut and the waiting pods of CI with more outages",
     "applications": "repeats the canaries of the lab and the rotations of the integrations with more applications",
+    "shop": "repeats the canaries of the lab with a whole application and its pipeline",
     "release": "checks the publication, which cannot harm an installed store",
     "audit-deps": "needs the vulnerability database",
 }

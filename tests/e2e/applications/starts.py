@@ -28,15 +28,15 @@ class Starts:
         self.folder = folder
         self.volume: dict[str, Any] = {"name": "starts", "hostPath": {"path": str(folder), "type": "DirectoryOrCreate"}}
 
-    def _all(self) -> list[Start]:
+    def all(self) -> list[Start]:
         log = self.folder / "log"
         lines = log.read_text().split("\n")[:-1] if log.exists() else []
         return [Start(*line.split(" ", 2)) for line in lines]
 
     def pods(self, value: str, workload: str = "") -> set[str]:
         """Return the UIDs of the pods in which a container has ever started with this value."""
-        return {each.uid for each in self._all() if each.value == value and workload in ("", each.workload)}
+        return {each.uid for each in self.all() if each.value == value and workload in ("", each.workload)}
 
     def latest(self) -> dict[str, str]:
         """Return the value of each pod's last start, by UID."""
-        return {each.uid: each.value for each in self._all()}
+        return {each.uid: each.value for each in self.all()}

@@ -1,0 +1,15 @@
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  replicas: {{ .Values.web.replicas }}
+  selector:
+    matchLabels: {app: web}
+  template: {{- include "shop.pod" (dict "Values" .Values "name" "web" "mode" "web") | nindent 4 }}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec:
+  selector: {app: web}
+  ports: [{port: 8080}]
