@@ -25,6 +25,7 @@ from sidecar.wire import messages as m
 from sidecar.wire import names
 
 if TYPE_CHECKING:
+    from sidecar._hold.run import Hold
     from sidecar.notify.run import Notifier
 
 SWEEP_DELAY_SECONDS: Final = 1.0
@@ -101,8 +102,18 @@ class FileWriter:
             from sidecar.notify.run import Notifier  # imported here, because it costs 60 KiB that most pods do not need
 
             self._notifier = Notifier(
-                settings.notify, settings.verify, jitter, listener.on_report, self.files.clear_pending_notification
+                settings.notify,
+                settings.verify,
+                jitter,
+                lambda _: self._send_report(),
+                self.files.clear_pending_notification,
             )
+        self._hold: Hold | None = None
+        """Decides when a held pod may become Ready. None without `hold=yes`, and in init mode."""
+        if settings.holds and self._notifier is not None:
+            from sidecar._hold.run import Hold
+
+            self._hold = Hold(settings, self.files, self._notifier, self._send_report, listener.on_task_done)
 
     def recover(self) -> SavedState:
         """Load the state that an earlier run left in the volume, and resume a pending notification. Raises OSError."""
@@ -115,22 +126,34 @@ class FileWriter:
                 log("the application may not have been notified of the last change yet")
             # Verify the application's health again, because the result is not saved across restarts.
             self._notifier.on_files_written(saved.index, pending or saved.complete, pending)
+        if self._hold is not None:
+            self._hold.on_files_written(saved.index, None)
         fields = {name: entry.fields for name, entry in saved.secrets.items()}
         return SavedState(
             saved.versions(), saved.floors, saved.index, saved.complete, saved.store, saved.former, fields
         )
 
     def allow_health_checks(self, is_allowed: bool) -> None:
+        if self._hold is not None and self._hold.judges_health:
+            is_allowed = False
         if self._notifier is not None:
             self._notifier.allow_health_checks(is_allowed)
 
     def report(self) -> m.Report | None:
         """Return the application's notification and health state, or None without a notify or verify rule."""
-        return None if self._notifier is None else self._notifier.follow_up.report()
+        return None if self._notifier is None else self._with_hold(self._notifier.follow_up.report())
 
     def last_report(self) -> m.Report | None:
         """Return the report to send when the pod stops, or None without a notify or verify rule."""
-        return None if self._notifier is None else self._notifier.follow_up.last_report()
+        return None if self._notifier is None else self._with_hold(self._notifier.follow_up.last_report())
+
+    def _with_hold(self, report: m.Report) -> m.Report:
+        return report if self._hold is None else self._hold.add_to(report)
+
+    def _send_report(self) -> None:
+        report = self.report()
+        assert report is not None  # only the notifier and the hold call this
+        self._listener.on_report(report)
 
     def usage(self, own_namespace: str) -> in_use.Usage:
         """Return which versions the application uses, for the next receipt."""
@@ -181,7 +204,7 @@ class FileWriter:
 
     def cancel(self) -> None:
         """Cancel rendering and notifications, before the process exits."""
-        for pending in (self._rendering, self._notifier):
+        for pending in (self._rendering, self._notifier, self._hold):
             if pending is not None:
                 pending.cancel()
 
@@ -216,6 +239,8 @@ class FileWriter:
         if self._notifier is not None:
             changed = swapped and self.files.changed
             self._notifier.on_files_written(update.index, changed or misses_version, changed and notify)
+        if self._hold is not None:
+            self._hold.on_files_written(update.index, update.trials)
         for warning in self._renderer.new_warnings(plan):
             log(f"warning: {warning}")
         # `hidden` has the secrets whose path a rendered file uses. `unrendered` has those whose current value is

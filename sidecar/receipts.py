@@ -82,6 +82,7 @@ class Receipts:
         # Secrets of other namespaces are left out if they do not fit into the volume (`inventory.left_out`), or into a
         # rendered file (`omitted`).
         omitted = {name: f"{path} cannot contain it" for name, (_, path) in sorted((self.usage.omitted or {}).items())}
+        hold = {"held_for": dict(application.held_for), "held": application.held} if application.held else {}
         return {
             "complete": inventory.complete,
             "index": inventory.written_index,
@@ -99,4 +100,5 @@ class Receipts:
             "notify_failed": application.notify_failed,
             "told": application.told,
             "unwell": application.unwell,
+            **hold,
         }

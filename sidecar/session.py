@@ -445,6 +445,7 @@ class Session:
             optional=self._settings.optional_secrets,
             excluded=self._settings.excluded_secrets,
             removed=self._inventory.removed_versions(have),
+            holds=self._settings.holds and keeps_running,
         )
 
     def _should_switch(self, welcome: m.Welcome) -> bool:

@@ -5,6 +5,7 @@ hub.py        decides what to send, without I/O; hub_runner.py runs it on the ev
 offers.py     offers one secret to one stream; subscriber_sync.py brings a whole stream up to date
 policy.py     decides access; explain.py puts its decision into words, and trail.py audits deliveries
 first_set.py  keeps a new pod from starting with an outdated secret
+_trials.py    decides which of a pod's versions are on trial, for `hold=yes`
 ranking.py    orders foreign secrets for a pod's volume; volume_planner.py plans which of them it gets
 receipts.py   defines what pods report; rollout.py computes each pod's standing from that
 members.py    exchanges announcements with the other nodes, for balance.py and orphans.py

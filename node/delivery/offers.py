@@ -16,7 +16,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from node.delivery import old_sidecars, policy
+from node.delivery import _trials, old_sidecars, policy
 from node.delivery.indexes import GrantIndex, WideGrants
 from node.delivery.secret_frames import FrameFailure, SecretFrames
 from node.delivery.subscriber import Action, DecryptionFailed, Send, Subscriber, Withdrawal, Withheld
@@ -119,6 +119,8 @@ class Offers:
         if subscriber.unconfirmed and name in subscriber.unconfirmed and subscriber.unconfirmed[name].has_failed:
             return self.withhold(subscriber, name, reasons.NOT_FOUND)
         assert due is not None and newest is not None  # a missing secret is never allowed
+        if subscriber.trials and name in subscriber.trials and not _trials.has_trial(subscriber, newest):
+            subscriber.needs_sync = True  # a promotion sends no value, but it releases a held pod
         return self._offer_allowed(subscriber, due, newest)
 
     def _offer_allowed(self, subscriber: Subscriber, due: Record, newest: Record) -> int | None:
@@ -332,7 +334,11 @@ class Offers:
         if ends_pass and subscriber.lag_start_ms and not subscriber.lag_index and not subscriber.pending:
             subscriber.lag_index = now.index
         self._context.counters["syncs_sent"] += 1
-        self.send(subscriber, _sync_frame(now.index, now.stale, completes_set))
+        if subscriber.holds:
+            subscriber.trials = _trials.of(subscriber, self._context.source)
+            self.send(subscriber, m.pack(m.Sync(now.index, now.stale, completes_set, subscriber.trials)))
+        else:
+            self.send(subscriber, _sync_frame(now.index, now.stale, completes_set))
 
     def send(self, subscriber: Subscriber, frame: bytes, record: Record | None = None) -> None:
         """Append a frame to the subscriber's stream. `record` is the version whose value it contains, if any."""

@@ -191,6 +191,7 @@ class Subscriber:
         "since_ms",
         "stale",
         "trial_indexes",
+        "trials",
         "tries_at_startup",
         "unanswered_syncs",
         "unconfirmed",
@@ -241,6 +242,8 @@ class Subscriber:
         """The versions on trial that were removed from the pod."""
         self.trial_indexes: Mapping[str, int] | None = None
         """The log index at which each version on trial was sent, or was found in the pod when this stream began."""
+        self.trials: Mapping[str, int] | None = None
+        """If it `holds`: the versions on trial that its last SYNC listed."""
         self.denied: dict[str, str] | None = None
         """The last reason code sent for each secret that it asked for and does not get."""
         self.overflow = False

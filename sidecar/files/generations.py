@@ -102,6 +102,8 @@ class Generations:
         """Whether the last write changed anything that an application reads."""
         self.notification_pending = False
         """Whether the application still has to be notified of a change."""
+        self.hold_marker = ""
+        """manifest.HELD or manifest.VERIFIED if the current generation has that file, and otherwise ""."""
 
     def recover(self) -> Manifest:
         """Load the manifest of an earlier run, and clean up after a crash at any step.
@@ -120,6 +122,7 @@ class Generations:
         rendered = {path: checksum for path, checksum in saved.rendered.items() if self._is_file(path)}
         self.manifest = self._reduce_manifest(saved, secrets, rendered)
         self.notification_pending = bool(self._current) and self._is_file(manifest.NOTIFICATION_PENDING)
+        self.hold_marker = next(filter(self._is_file, (manifest.HELD, manifest.VERIFIED)), "") if saved.trials else ""
         self._repair_complete_marker()
         self._reset_view()
         with contextlib.suppress(OSError, WriteError):
@@ -223,6 +226,16 @@ class Generations:
         with contextlib.suppress(OSError):
             os.unlink(f"{self._path(self._current)}/{manifest.NOTIFICATION_PENDING}")
 
+    def end_hold(self, *, is_verified: bool) -> None:
+        """Let the pod become Ready. With `is_verified`, record that its health check has passed."""
+        base = self._path(self._current)
+        self.hold_marker = manifest.VERIFIED if is_verified else ""
+        with contextlib.suppress(FileNotFoundError):
+            if is_verified:
+                os.rename(f"{base}/{manifest.HELD}", f"{base}/{manifest.VERIFIED}")
+            else:
+                os.unlink(f"{base}/{manifest.HELD}")
+
     @property
     def superseded(self) -> str:
         """The generation that the last swap replaced, or "" if none is left to remove."""
@@ -260,6 +273,9 @@ class Generations:
             if file.data is not None:
                 omitted[path] = manifest.omitted_versions(before, path, file.omitted, changes)
         after = replace(after, omitted={path: names for path, names in omitted.items() if names})
+        # What was verified says nothing about another store's versions of the same numbers.
+        if self.hold_marker == manifest.VERIFIED and before.store != after.store:
+            after = replace(after, trials={})
         # Record the versions that the application started with, for the changes that affect it.
         if self._track_started:
             used = changes.keys() - update.unused
@@ -316,10 +332,14 @@ class Generations:
         manifest. With `notification_pending`, the generation records that the application must still be notified.
         """
         created_links = [DATA_TMP]
+        hold_marker = manifest.HELD if after.trials and not self.manifest.complete else self.hold_marker
         try:
             yield from self._build(self._path(generation), after, changes, rendered)
             if notification_pending:
                 tree.write(f"{self._path(generation)}/{manifest.NOTIFICATION_PENDING}", b"", 0o444)
+                yield
+            if hold_marker:
+                tree.write(f"{self._path(generation)}/{hold_marker}", b"", 0o444)
                 yield
             yield from tree.make_links(self._root, after.top_level_names(), created_links)
             if self.view is not None:  # first, because the application may start as soon as ..data exists
@@ -338,6 +358,7 @@ class Generations:
         if self._current:
             self._superseded.append(self._current)
         self._current = generation
+        self.hold_marker = hold_marker
 
     def _build(
         self,

@@ -50,6 +50,8 @@ class FilesUpdate:
     """The secrets whose new value replaces a withdrawn one, which no file may keep."""
     removed_fields: Mapping[str, frozenset[str]] = field(default_factory=dict)
     """In a partial update: the fields to remove from secrets that otherwise keep their version."""
+    trials: Mapping[str, int] | None = None
+    """The versions that are on trial after this update, or None if the node has not said."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +121,8 @@ class Inventory:
         """The same for committed changes: the two highest versions, because the node may send the highest again."""
         self._last_with_field: dict[tuple[str, str], int] = {}
         """By secret and field, for the fields that unwritten changes have removed: the last version that had it."""
+        self._trials: Mapping[str, int] | None = None
+        """The versions on trial according to the last committed SYNC."""
 
     @property
     def pending(self) -> bool:
@@ -312,6 +316,7 @@ class Inventory:
         self._clear_staged()
         self._floors = self._raised_floors()
         self.index = sync.index
+        self._trials = sync.trials
         self.full = self.full or sync.full
         return log_lines + removed
 
@@ -409,6 +414,7 @@ class Inventory:
             store=self.store,
             former=former,
             withdrawn=self._replaced_withdrawals(),
+            trials=self._trials,
         )
 
     def removals(self, has_failed: bool = False, withdrawn: Iterable[str] = ()) -> FilesUpdate | None:

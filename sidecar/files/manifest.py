@@ -24,6 +24,12 @@ because deleting a file also works on a full volume.
 """
 COMPLETE: Final = "..complete"
 """An empty marker file: this generation has a complete set. The image's shell implementation of `check` tests it."""
+HELD: Final = "..held"
+"""An empty marker file: the pod must not become Ready (sidecar/_hold). It is in the generation, so that it appears and
+is restored together with the files. The readiness probe that the webhook adds tests it.
+"""
+VERIFIED: Final = "..verified"
+"""What HELD is renamed to when the health check has passed with `Manifest.trials`. That works on a full volume too."""
 FORMAT: Final = 1
 MAX_BYTES: Final = 8 << 20
 """2048 secrets and as many removed ones, with the longest names and a few fields each, need under 4 MiB."""
@@ -68,6 +74,8 @@ class Manifest:
     """
     omitted: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     """For each rendered file, the foreign secrets that it omits. omitted_versions() explains their numbers."""
+    trials: Mapping[str, int] = field(default_factory=dict)
+    """With `hold=yes`, the versions of the first complete set that were on trial when it was written."""
 
     def versions(self) -> dict[str, int]:
         return {name: entry.version for name, entry in self.secrets.items()}
@@ -139,7 +147,12 @@ def next_manifest(before: Manifest, update: "FilesUpdate", own_namespace: str, r
         if any(paths_collide(path, secret_file) for path in rendered for _, secret_file in entry.files()):
             secrets[name] = entry._replace(path=f"{RAW}/{entry.path}")
     former = update.former & secrets.keys()
-    return Manifest(update.index, update.complete, secrets, dict(update.floors), rendered, update.store, former)
+    trials = before.trials
+    if update.complete and not before.complete:
+        trials = {name: version for name, version in (update.trials or {}).items() if name in secrets}
+    return Manifest(
+        update.index, update.complete, secrets, dict(update.floors), rendered, update.store, former, trials=trials
+    )
 
 
 def omitted_versions(before: Manifest, path: str, omitted: Iterable[str], changed: Container[str]) -> dict[str, int]:
@@ -175,6 +188,8 @@ def encode(manifest: Manifest) -> bytes:
         "former": sorted(manifest.former),
         "started": None if manifest.started is None else dict(manifest.started),
     }
+    if manifest.trials:
+        body["trials"] = dict(manifest.trials)
     if manifest.omitted:
         ordered = sorted(secrets)
         body["omitted"] = {
@@ -217,6 +232,13 @@ def _decode_started(body: Any) -> dict[str, int] | None:
     return {name: _check_integer(version, 0) for name, version in body.items()}
 
 
+def _decode_trials(body: Any) -> dict[str, int]:
+    """Validate and decode `Manifest.trials`. Raises ValueError."""
+    if not all(map(names.is_secret, body.keys())):
+        raise ValueError("not the name of a secret")
+    return {name: _check_integer(version, 1) for name, version in body.items()}
+
+
 def _decode_omitted(body: Any, ordered: list[str]) -> dict[str, int]:
     """Decode a list that has a version or null for each of the `ordered` secrets."""
     return {
@@ -247,7 +269,8 @@ def decode(data: bytes) -> Manifest | None:
         omitted = {
             path: _decode_omitted(versions, sorted(secrets)) for path, versions in body.get("omitted", {}).items()
         }
-        return Manifest(index, body["complete"], secrets, floors, rendered, store, former, started, omitted)
+        trials = _decode_trials(body.get("trials", {}))
+        return Manifest(index, body["complete"], secrets, floors, rendered, store, former, started, omitted, trials)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         return None
 

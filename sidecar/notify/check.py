@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 from sidecar.notify.send import Check, check_signal
-from sidecar.settings.notify_rule import NotifyRule, parse_loopback_url
+from sidecar.settings.notify_rule import NotifyRule, VerifyRule, parse_loopback_url
 
 TCP_LISTEN: Final = "0A"
 """The state of a listening socket in /proc/net/tcp."""
 
 
-def check(rule: NotifyRule, proc: str = "/proc") -> Check:
+def check(rule: NotifyRule | VerifyRule, proc: str = "/proc") -> Check:
     """Look for the process that a signal rule names, or for the port of an HTTP rule."""
     if rule.kind == "signal":
         return check_signal(rule.what, rule.target, proc)

@@ -77,6 +77,8 @@ class Settings:
     """What replaces the pod's Kubernetes Secrets, or None. `render` includes its rules."""
     restricted_containers: tuple[str, ...] = ()
     """From SAFE_REPLACE_RESTRICTED: the containers whose replaced variables get `file_mode` and `file_group`."""
+    holds: bool = False
+    """Whether `verify` has `hold=yes`. The webhook passes that as SAFE_HOLD, which an older sidecar ignores."""
 
     @property
     def visible_directory(self) -> str:
@@ -209,6 +211,15 @@ def _read_flag(env: Mapping[str, str], key: str) -> bool:
     return env.get(key) == "true"
 
 
+def _read_hold(env: Mapping[str, str]) -> bool:
+    rule = env.get("SAFE_VERIFY", "")
+    has_check = _parse_verify(rule) is not None
+    holds = _read_flag(env, "SAFE_HOLD") or notify_rule.asks_for_hold(rule)
+    if holds and not has_check:
+        raise VariableError("SAFE_HOLD", " needs SAFE_VERIFY, the check that ends the hold")
+    return holds
+
+
 def _check_pod_name(text: str) -> str:
     """Check that the pod's name is valid in a HELLO message."""
     from sidecar.wire import messages  # imported here, because `check` runs every second while a pod starts
@@ -270,4 +281,5 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         followed=_read_flag(env, "SAFE_SIDECAR_FOLLOWS"),
         replaced=replaced,
         restricted_containers=_split_list(env.get(replacement.RESTRICTED_VARIABLE, "")),
+        holds=_read_hold(env),
     )

@@ -4,7 +4,7 @@
                  optionally followed by: debounce=0.5 spread=0 timeout=5 retries=N first=no
                  restart               for an application that reads its files once; only debounce may follow
     SAFE_VERIFY  http GET http://127.0.0.1:8080/healthz
-                 optionally followed by: within=30 delay=1 timeout=5
+                 optionally followed by: within=30 delay=1 timeout=5 hold=no
 
 An invalid value is never repaired. It raises a ValueError of one line, which quotes only that value.
 

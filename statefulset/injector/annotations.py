@@ -18,7 +18,7 @@ from fractions import Fraction
 from typing import Any, Final
 
 from node.model import _quantity
-from sidecar.settings import render_rules, replacement
+from sidecar.settings import notify_rule, render_rules, replacement
 from sidecar.settings.render_rules import RenderRule
 from sidecar.wire.names import is_secret
 from statefulset.injector.entrypoint import Entrypoint
@@ -119,6 +119,11 @@ class Options:
     def has_replacement(self) -> bool:
         """Whether the pod's references to Secrets have been rewritten."""
         return replacement.VARIABLE in self.environment
+
+    @property
+    def holds(self) -> bool:
+        """Whether `verify` has `hold=yes`, and a sidecar keeps running to act on it."""
+        return "SAFE_HOLD" in self.environment and self.mode != "init"
 
     @property
     def is_for_chart(self) -> bool:
@@ -337,7 +342,21 @@ def _sidecar_environment(values: Mapping[str, str], namespace: str) -> dict[str,
     if "SAFE_SECRETS" in environment:
         listed = ",".join((environment["SAFE_SECRETS"], *_env_secrets(environment.get("SAFE_ENV", ""))))
         environment["SAFE_SECRETS"] = ",".join(_full_names(listed, namespace))
+    if "hold=" in environment.get("SAFE_VERIFY", ""):
+        environment |= _hold_variables(environment["SAFE_VERIFY"])
     return environment
+
+
+def _hold_variables(verify: str) -> dict[str, str]:
+    """Move the option `hold` to a variable of its own, because an older sidecar would exit on it. Raises PodDenied."""
+    try:
+        holds = notify_rule.asks_for_hold(verify)
+    except ValueError as error:
+        raise PodDenied(f"annotation {PREFIX}verify: {error}") from None
+    variables = {"SAFE_VERIFY": " ".join(word for word in verify.split() if not word.startswith("hold="))}
+    if holds:
+        variables["SAFE_HOLD"] = "true"
+    return variables
 
 
 def _full_names(listed: str, namespace: str) -> tuple[str, ...]:

@@ -14,7 +14,7 @@ from typing import Any
 from sidecar.settings import replacement
 from sidecar.settings.environment import PLAIN_VIEW, SettingsError, VariableError, load
 from sidecar.settings.render_rules import MAX_VARIABLE_BYTES
-from statefulset.injector import entrypoint, pod_files, pods, restart, signals, variables, vault
+from statefulset.injector import _hold, entrypoint, pod_files, pods, restart, signals, variables, vault
 from statefulset.injector.annotations import PREFIX, REPLACE_SECRETS, VARIABLES, Options, PodDenied
 from statefulset.injector.pods import VOLUME, Container, Pod, escape
 from statefulset.injector.replacement.sources import TOO_MANY_REFERENCES
@@ -160,6 +160,7 @@ def warnings(pod: Pod, options: Options, original: Pod | None = None) -> Iterato
     yield from variables.warnings(original or pod, options)
     yield from _notification_warnings(pod, options)
     yield from restart.warnings(pod["metadata"])
+    yield from _hold.warnings(pod, options)
     yield from _nested_mount_warnings(pod, options)
     yield from _sub_path_warnings(pod)
     volumes = pods.volumes_by_name(pod)

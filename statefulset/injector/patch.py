@@ -30,7 +30,7 @@ from typing import Any, Final
 
 from sidecar.settings import replacement
 from sidecar.settings.environment import PLAIN_VIEW
-from statefulset.injector import checks, gate, mesh, pod_files, pods, security_context, variables
+from statefulset.injector import _hold, checks, gate, mesh, pod_files, pods, security_context, variables
 from statefulset.injector.annotations import PREFIX, STATUS, Options, PodDenied
 from statefulset.injector.pods import FILES_DIRECTORY, IDENTITY, SIDECAR, VOLUME, VOLUME_PATH, Container, Pod
 from statefulset.injector.sizing import _late_resources, resources
@@ -123,7 +123,7 @@ def _containers(pod: Pod, options: Options, injector: InjectorSettings) -> tuple
     init_container = {**base, "name": pods.init_name(pod), "args": ["init", *flags]}
     if options.mode == "init":
         return [init_container], []
-    sidecar = {**base, "name": SIDECAR, "args": ["run", *flags]}
+    sidecar = {**base, "name": SIDECAR, "args": ["run", *flags], **_hold.sidecar_fields(options)}
     if options.mode == "classic":
         return [{**init_container, "env": [*base["env"], {"name": "SAFE_SIDECAR_FOLLOWS", "value": "true"}]}], [sidecar]
     return [{**sidecar, "restartPolicy": "Always"}, gate.container(pod, sidecar, _target(options))], []

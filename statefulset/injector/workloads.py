@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from node.model._documents import MutableDocument
 from node.model._workload import template_of, template_path
-from statefulset.injector import amounts, restart, tools
+from statefulset.injector import _hold, amounts, restart, tools
 from statefulset.injector.annotations import INJECT, KNOWN, PREFIX, REPLACE_SECRETS, STATUS, list_items
 from statefulset.injector.pods import Pod, deep_copy
 from statefulset.injector.replacement import environment, volumes
@@ -55,6 +55,7 @@ def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
     if inject == "true" and kind in restart.WORKLOADS:
         replaced = _replaced_secrets(pod["spec"], annotations)
         yield from tools.restarter_warnings(workload["metadata"].get("annotations") or {}, pod, replaced)
+        yield from _hold.workload_warnings(kind, workload["spec"], annotations)
 
 
 def _replaced_secrets(spec: MutableDocument, annotations: Mapping[str, str]) -> set[str]:

@@ -92,6 +92,7 @@ class FakeNode:
         self.refusal: m.Refused | None = None
         self.secrets: dict[str, m.Secret] = {}
         self.denied: dict[str, str] = {}
+        self.trials: dict[str, int] | None = None
         self.peers: list[Peer] = []
         self.violations: list[str] = []
         self._server: asyncio.Server | None = None
@@ -134,7 +135,7 @@ class FakeNode:
                 peer.write(peer.wire.send(m.Gone(name, "deleted")))
         for name, code in self.denied.items():
             peer.write(peer.wire.send(m.Denied(name, code, "no grant")))
-        peer.write(peer.wire.send(m.Sync(self.index, self.stale, True)))
+        peer.write(peer.wire.send(m.Sync(self.index, self.stale, True, self.trials)))
 
     def loses_touch(self) -> None:
         """Report to the sidecars that this node has lost contact with the leader."""
@@ -147,7 +148,7 @@ class FakeNode:
         self.secrets[name] = m.Secret(name, version, self.index, fields)
         for peer in self.live():
             peer.write(peer.wire.send(self.secrets[name]))
-            peer.write(peer.wire.send(m.Sync(self.index, self.stale, False)))
+            peer.write(peer.wire.send(m.Sync(self.index, self.stale, False, self.trials)))
 
     def delete(self, name: str) -> None:
         self.index += 1
