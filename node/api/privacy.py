@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from node.api import auth, context, views
 from node.api.interfaces import Services
 from node.model import routes
-from node.model.answers import HIDDEN, Canary, CanaryWorkload, FirstPod, Pause, Secret, Standing
+from node.model.answers import HIDDEN, Canary, CanaryWorkload, FirstPod, Pause, PausedWorkload, Secret, Standing
 from node.model.answers_consumers import HIDDEN_NOT_REPLACED, Consumer
 from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS
 from node.model.levels import Level
@@ -122,7 +122,13 @@ class PodFilter:
         pods = tuple(self._pod_name(secret, pod) for pod in pause.pods)
         # Suspects name a pod's workload and other secrets, so only a pod that has kept its real name keeps them.
         suspects = {pod: text for pod, text in pause.suspects.items() if pod in pods}
-        return replace(pause, pods=pods, suspects=suspects)
+        workloads = tuple(self._paused_workload(secret, each) for each in pause.workloads or ())
+        return replace(pause, pods=pods, suspects=suspects, workloads=workloads)
+
+    def _paused_workload(self, secret: str, entry: PausedWorkload) -> PausedWorkload:
+        if not self._hides(secret, entry.namespace):
+            return entry
+        return PausedWorkload(workload=self._pod_name(secret, entry.workload), pod=self._pod_name(secret, entry.pod))
 
     def _first_pod(self, secret: str, first: FirstPod) -> FirstPod:
         is_hidden = self._hides(secret, first.namespace)
@@ -148,6 +154,7 @@ async def filter_for(
     named = {pod.namespace for pod in pods}
     if pause is not None:
         named.update(pod.partition("/")[0] for pod in pause.pods)
+        named.update(each.namespace for each in pause.workloads or ())
     others = _other_namespaces(records, named, own_namespaces)
     if not others:
         return PodFilter(services, own_namespaces)

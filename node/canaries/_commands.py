@@ -31,9 +31,11 @@ def audited_command(
         return undo, AuditEvent("canary.undo", {"reason": undo.why})
     first_pods = None
     last = None
+    wave_pods = None
     if isinstance(step, WorkloadStep):
         first_pods = step.first_pods
         last = step.last
+        wave_pods = step.wave_pods
         step = step.admission
     has_evidence = level >= Level.EVIDENCE
     admit = commands.Admit(
@@ -49,9 +51,12 @@ def audited_command(
         skipped=step.skipped if has_evidence else None,
         first_pods=first_pods,
         last=last,
+        pods=wave_pods,
         **origin,
     )
     fields: dict[str, Any] = {"wave": int(step.wave), "pod": step.pod or None}
+    if wave_pods:
+        fields["pods"] = list(wave_pods)
     if step.untried:
         fields["untried"] = True
     if step.account:
@@ -87,6 +92,8 @@ def log_step(record: Record, step: Step) -> None:
     """
     if isinstance(step, Rollback):
         log.warning("version %d of %s was undone: %s", record.version, record.name, step.why)
+    elif isinstance(step, WorkloadStep) and step.wave_pods:
+        log.info("version %d of %s: paused at %s", record.version, record.name, ", ".join(step.wave_pods))
     elif isinstance(step, WorkloadStep):
         stage = "paused" if step.last is None else f"restart stage all, except {len(step.last)}"
         changes = _first_pod_changes(record, step.first_pods) or [stage]

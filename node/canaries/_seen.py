@@ -29,6 +29,8 @@ class Seen:
     """Whether the storage level allows the startup stage."""
     may_restart_together: bool = False
     """Whether the storage level allows admitting all service accounts at once."""
+    may_widen_pause: bool = False
+    """Whether the storage level allows several pods in the first wave of a paused canary."""
     replicas: Mapping[str, Replicas] | None = None
     """By workload. None unless the storage level allows first pods."""
     connected: Set[bytes] | None = None

@@ -133,11 +133,8 @@ class Vacancies:
         if any(first.holds_place for first in canary.first_pods):
             return None
         exhausted = {first.workload for first in canary.first_pods if first.steps > MAX_STEPS}
-        able = [
-            name
-            for name, view in self.views.items()
-            if self._takes_part(name, excused | exhausted) and view.pods and view.gets_change
-        ]
+        checkable = [name for name, view in self.views.items() if view.pods and view.gets_change]
+        able = [name for name in checkable if self._takes_part(name, excused | exhausted)]
         # A workload with several pods keeps serving if the value is wrong.
         with_several_pods = [name for name in able if len(self.views[name].pods) >= MIN_READY_PODS]
         return min(with_several_pods or able, key=self._rank, default=None)
@@ -166,8 +163,9 @@ class Vacancies:
         stuck = {name for name, view in self.views.items() if view.stuck}
         if not stuck:
             return set()
-        return {name for name, view in self.views.items() if not any(map(view.reads_change, view.pods))} - stuck
+        readers = {name for name, view in self.views.items() if any(view.reads_change(pod) for pod in view.pods)}
+        return self.views.keys() - readers - stuck
 
     def _takes_part(self, name: str, excused: Set[str]) -> bool:
-        """Return whether a workload can have a first pod. Unlike a restart, that is awaited while it is Pending."""
+        """Return whether a workload can have a first pod. One that is skipped for a Pending pod still can."""
         return name in self.views and name not in excused and self._updates[name].phase not in _WITHOUT_NEW_PODS

@@ -178,7 +178,7 @@ class CanaryDriver:
     def pause(self, record: Record) -> Pause | None:
         """Return the pods at which the paused canary of a secret has stopped. Only the leader knows them."""
         trial = self._trials.get(record.name)
-        return None if trial is None else trial.pause(record, self._secrets_of)
+        return None if trial is None else trial.pause(record, self._secrets_of, self._clock.now())
 
     def passed_version(self, record: Record) -> int:
         """Return the last version of a secret that this node has let pass, or 0. The log does not tell it from a
@@ -305,6 +305,7 @@ class CanaryDriver:
             now=self._clock.now(),
             may_restart=self._store.level >= Level.APPLICATIONS,
             may_restart_together=self._store.level >= Level.EVIDENCE,
+            may_widen_pause=self._store.level >= Level.AUTHORS,
             replicas=replicas,
             connected=connected,
             changes=self._changes.get(record.name),

@@ -244,6 +244,16 @@ class PodHealth:
         uid = self._latest_holders.get(name, "")
         return uid in self.startup_holders and self.states.get(uid) in (HolderState.IGNORED, None)
 
+    def serves_version(self, uid: str) -> bool:
+        """Whether a pod is Ready, and has started with the version or has had the time to reload it.
+
+        A graceful reload serves with the old value for a while, and nothing shows when that ends.
+        """
+        state = self.states.get(uid)
+        if state is HolderState.OBSERVED:
+            return self._baselines[uid].started_with_it
+        return state is HolderState.HEALTHY
+
     def started_well(self) -> Iterator[Pod]:
         """Yield the pods that started with the version, and have stayed healthy for long enough or completed."""
         for pod in self._listing.pods:

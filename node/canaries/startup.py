@@ -52,6 +52,8 @@ class WorkloadStep:
     admission: Admission
     first_pods: tuple[FirstPod, ...] | None = None
     last: tuple[str, ...] | None = None
+    wave_pods: tuple[str, ...] | None = None
+    """During a pause, all pods that the first wave is to have (_pause.py)."""
 
 
 def needs_restart(record: Record) -> bool:

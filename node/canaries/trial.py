@@ -4,7 +4,7 @@ Each decision takes in what was seen (_seen.py), undoes the version if a pod has
 canary goes through these stages, and health.py judges the pods of all of them:
 
     first wave    one pod that reloads the secret gets the version                       progress.py
-    pause         only on request: the first pods come early, and then a user decides    _pause.py
+    pause         only on request: one pod of each workload, and then a user decides     _pause.py
     later waves   a quarter of the pods that reload it, and then all                     progress.py
     first pods    one new pod of each workload that reads it at startup                  _vacancies.py
     restarts      the other pods of those workloads                                      startup.py
@@ -189,28 +189,28 @@ class Trial:
         wave = self._paused_wave(seen)
         if wave_step is not None and wave.allows(wave_step):
             return self._with_findings(seen.record, seen.listing, wave_step)
-        self._pause = self._pause_status(seen, wave, has_wave_ended=wave_step is not None)
+        expects_first_pod = self._expects_first_pod(seen, wave)
+        self._pause = wave.status(self._health, has_ended=wave_step is not None, expects_first_pod=expects_first_pod)
         if wave_step is None:
             return None
 
-        # The first wave has passed, or has found no pod. The first pods follow in place of the second wave.
         self._take_proof(seen)
+        return self._with_findings(seen.record, seen.listing, self._reach_other_workloads(seen, wave))
+
+    def _reach_other_workloads(self, seen: Seen, wave: PausedWave) -> WorkloadStep | None:
+        """Return the step that a pause takes in place of the second wave: to one pod of each other workload."""
         canary = seen.canary
-        step = None
+        wave_pods = wave.widened()
+        if wave_pods is not None:
+            return WorkloadStep(Admission(canary.wave), wave_pods=wave_pods)
         if not seen.listing.error:
             step = self._startup.next_paused_step(canary, self._excused_workloads, has_wave_pod=wave.has_trying_pod)
-        if step is None and self._tried != canary.tried:
+            if step is not None:
+                return step
+        if self._tried != canary.tried:
             # This step admits no pod. It stores that the version was tried, for a promotion or a new leader.
-            step = WorkloadStep(Admission(canary.wave), canary.first_pods)
-        return self._with_findings(seen.record, seen.listing, step)
-
-    def _pause_status(self, seen: Seen, wave: PausedWave, *, has_wave_ended: bool) -> PauseStatus:
-        """Return which pods a user can check, and whether more are to come."""
-        ready = wave.ready_pods(self._health)
-        is_wave_pod_ready = seen.canary.first in ready
-        is_wave_done = is_wave_pod_ready or (has_wave_ended and not wave.awaits_pod)
-        is_complete = is_wave_done and not self._expects_first_pod(seen, wave)
-        return PauseStatus(seen.record.index, listed=seen.listing.pods, ready=ready, is_complete=is_complete)
+            return WorkloadStep(Admission(canary.wave), canary.first_pods)
+        return None
 
     def _expects_first_pod(self, seen: Seen, wave: PausedWave) -> bool:
         if seen.listing.error and self.candidates:
@@ -250,7 +250,9 @@ class Trial:
             names |= self._paused_wave(seen).spared
         return names
 
-    def pause(self, record: Record, secrets_of: Callable[[Pod], Iterable[Record]]) -> Pause | None:
+    def pause(
+        self, record: Record, secrets_of: Callable[[Pod], Iterable[Record]], now: float | None = None
+    ) -> Pause | None:
         """Return the pods at which the canary is paused, or None unless that is known for its present state."""
         status = self._pause
         if status is None or status.index != record.index:
@@ -261,7 +263,12 @@ class Trial:
             if pod.full_name in status.ready:
                 clauses = self._suspects.describe(record, pod, secrets_of(pod))
                 suspects[pod.full_name] = "; ".join(clauses)
-        return Pause(pods=status.ready, complete=status.is_complete, suspects=suspects)
+        age_ms = None
+        if now is not None and status.listed_at is not None:
+            age_ms = round((now - status.listed_at) * 1000)
+        return Pause(
+            pods=status.ready, complete=status.is_complete, suspects=suspects, workloads=status.workloads, age_ms=age_ms
+        )
 
     def explain(
         self, record: Record, undo: Undo, pods: Listing, secrets_of: Callable[[Pod], Iterable[Record]]

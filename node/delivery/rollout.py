@@ -84,15 +84,17 @@ async def standings(hub: Hub, record: Record, clock: Clock, stale: Callable[[], 
 async def connected_standings(hub: Hub, record: Record, clock: Clock, stale: Callable[[], bool]) -> list[Standing]:
     """Return the standings of the connected pods that the secret concerns, at a cost that depends only on those.
 
-    The first pod of a canary is included even if it has lost its grant, so that the canary learns that it cannot try
-    the version.
+    A pod of a canary's first wave is included even if it has lost its grant, so that the canary learns that it cannot
+    try the version.
     """
     evaluate = _evaluator(record, clock, stale, hub.index, concerns)
     by_pod = await _standings_by_pod(hub, list(hub.affected_subscribers(record)), evaluate)
-    namespace, _, pod = ("" if record.trying is None else record.trying.first).partition("/")
-    for receipt in hub.receipts_of(hub.subscribers_of_pod(namespace, pod) if pod else ()):
-        if not policy.is_granted(record.grants, namespace, receipt.serviceaccount):
-            by_pod.setdefault(receipt.key, standing_of(record, receipt, clock.wall_ms(), stale(), hub.index))
+    first_wave = dict(record.trying.pods) if record.trying else {}
+    for name in first_wave:
+        namespace, _, pod = name.partition("/")
+        for receipt in hub.receipts_of(hub.subscribers_of_pod(namespace, pod)):
+            if not policy.is_granted(record.grants, namespace, receipt.serviceaccount):
+                by_pod.setdefault(receipt.key, standing_of(record, receipt, clock.wall_ms(), stale(), hub.index))
     return list(by_pod.values())
 
 

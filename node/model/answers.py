@@ -129,6 +129,7 @@ WORKLOAD_STATES: Final = {
     "cut_off": "has a running pod that is not connected",
     "slow_probes": "has probes that can act later than the canary waits",
     "unnamed": "does not name the secret, and was not waited for",
+    "unchecked": "was not checked",
 }
 """Why a canary waits for a workload, or has skipped it."""
 
@@ -473,6 +474,18 @@ class LostMember(Answer, frozen=True, kw_only=True):
     pods: tuple[Standing, ...]
 
 
+class PausedWorkload(Answer, frozen=True, kw_only=True):
+    """A workload that gets what the version of a paused canary changes."""
+
+    workload: Annotated[str, doc("namespace/Kind/name")]
+    pod: Annotated[str, doc("namespace/name of its pod that is Ready with the version; empty if it has none.")] = ""
+    uid: Annotated[str, doc("The UID of that pod.")] = ""
+
+    @property
+    def namespace(self) -> str:
+        return self.workload.partition("/")[0]
+
+
 class Pause(Answer, frozen=True, kw_only=True):
     """The pods at which a paused canary has stopped."""
 
@@ -481,6 +494,8 @@ class Pause(Answer, frozen=True, kw_only=True):
     suspects: Annotated[
         dict[str, str], doc("Pod -> what else may make it fail, in words; empty if nothing is known.")
     ] = {}
+    workloads: Annotated[tuple[PausedWorkload, ...], doc("Absent before 0.10.0.")] | UnsetType = UNSET
+    age_ms: Annotated[int | None, doc("How long ago the API server was asked for the pods; null if unknown.")] = None
 
 
 class Rollout(Answer, frozen=True, kw_only=True):

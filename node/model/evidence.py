@@ -22,6 +22,8 @@ MAX_OBSERVATION_SECONDS: Final = 300.0
 """How long a canary waits for the probes of a pod at most."""
 SLOW_PROBES: Final = "slow_probes"
 """The reason with which a canary lists a workload whose probes it does not, or did not, wait for to the end."""
+UNCHECKED: Final = "unchecked"
+"""The reason with which it lists a workload that the check of `safe rollout resume` has left out."""
 
 
 class Gap(enum.StrEnum):

@@ -35,6 +35,8 @@ WAVES: Final = Wave.ALL_PODS.value
 OVER: Final = Wave.OVER.value
 MAX_PODS: Final = 8
 """Pods that can be admitted by name. Another one is admitted only to replace a pod that has dropped out."""
+MAX_PAUSED_PODS: Final = 64
+"""The same for a paused canary, which from the level AUTHORS has one pod of each workload that reloads the secret."""
 MAX_ACCOUNTS: Final = 4
 """Service accounts that can be admitted by name to try one version at startup."""
 MAX_SKIPPED: Final = 64
@@ -54,7 +56,7 @@ RestartStage = Literal["", "first", "all"]
 """Which workloads are restarted: one of the last admitted service account, or all. Empty before that, and below
 EVIDENCE."""
 Pause = Literal["", "paused", "resumed"]
-"""paused: only one pod of the first wave, and the first pods, get the version. Empty if no pause was requested."""
+"""paused: at most one pod of each workload gets the version. Empty if no pause was requested."""
 _Workload = Annotated[str, Meta(max_length=MAX_WORKLOAD_CHARACTERS)]
 """namespace/Kind/name"""
 _Uid = Annotated[str, Meta(max_length=MAX_UID_CHARACTERS)]
@@ -112,6 +114,8 @@ class FirstPod(NamedTuple):
 
 FirstPods = Annotated[tuple[FirstPod, ...], Meta(max_length=MAX_FIRST_PODS)]
 LastWorkloads = Annotated[tuple[_Workload, ...], Meta(max_length=MAX_FIRST_PODS)]
+PausedPods = Annotated[tuple[Name, ...], Meta(min_length=1, max_length=MAX_PAUSED_PODS)]
+Unchecked = Annotated[tuple[_Workload, ...], Meta(max_length=MAX_SKIPPED)]
 
 
 class Canary(Stored, frozen=True):
@@ -129,7 +133,7 @@ class Canary(Stored, frozen=True):
     """When the current wave began."""
     wave: Positive = 1
     """The number of the current Wave."""
-    pods: Annotated[tuple[tuple[Name, Count], ...], Meta(max_length=MAX_PODS)] = ()
+    pods: Annotated[tuple[tuple[Name, Count], ...], Meta(max_length=MAX_PAUSED_PODS)] = ()
     """The pods (namespace/name) that were admitted by name, each with the log index of its admission."""
     bound: Count = 0
     """From wave 2 on, pods with a lower `pod_number` are admitted."""
@@ -163,6 +167,8 @@ class Canary(Stored, frozen=True):
     @property
     def is_too_wide_to_pause(self) -> bool:
         """Whether several pods of one workload may have the version on trial."""
+        if self.is_paused:
+            return False
         return self.wave > Wave.ONE_POD or len(self.pods) > 1 or bool(self.accounts)
 
     def account_index(self, account: str) -> int:

@@ -32,11 +32,13 @@ def must_undo_first(old: Record, put: c.Put, attributes: Attributes, level: int)
 
     Taking over is unsafe in four cases. In the last wave, the new version would reach all pods untried. If it is not
     valid yet, the pods would lose the secret. Pods that started with the running version cannot try another. A pause
-    allows only one pod.
+    begins with one pod, and so does the canary that replaces a paused one.
     """
     if level < Level.MARKS or old.trying is None or old.deleted or put.purpose in ("join", "continue"):
         return False
     if old.trying.has_restarts or (put.pause and old.trying.is_too_wide_to_pause):
+        return True
+    if old.trying.is_paused and len(old.trying.pods) > 1:
         return True
     has_pods = bool(old.trying.pods) or old.trying.wave > Wave.ONE_POD
     starts_later = attributes.starts_after(put.t)
@@ -153,8 +155,10 @@ def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
     if command.is_for_startup:
         widened = _with_account(record.name, canary, command, index) if command.account else canary
         widened = _with_workloads(_with_stage(record.name, widened, command), command)
+    elif command.pods is not None:
+        widened = _with_paused_pods(record.name, widened, command.pods, index)
     elif command.wave == Wave.ONE_POD and canary.is_paused:
-        # The last pod is gone. It gives up its place, because a StatefulSet would create another of that name.
+        # The earlier pods are gone. They give up their places, because a StatefulSet would use their names again.
         widened = replace(widened, pods=((command.pod, index),))
     elif command.wave == Wave.ONE_POD:
         if len(canary.pods) >= MAX_PODS:
@@ -167,16 +171,25 @@ def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
     elif command.wave == Wave.ALL_PODS:
         widened = replace(widened, third=index)
     has_passed = command.wave > Wave.ALL_PODS
+    skipped = record.skipped if command.skipped is None else command.skipped
     return replace(
         record,
         canary=None if has_passed else replace(widened, tried=canary.tried or command.tried),
-        skipped=record.skipped if command.skipped is None else command.skipped,
+        skipped=skipped,
         updated_ms=command.t,
         index=index,
         mark=UNTRIED if command.untried else record.mark,
         # This marks the change as progress, and keeps the log index of the last edit.
         waves=(index, record.edited) if level >= Level.MARKS else None,
     )
+
+
+def _with_paused_pods(name: str, canary: Canary, pods: tuple[str, ...], index: int) -> Canary:
+    """Give the first wave exactly these pods. Raises Rejected unless the canary is paused."""
+    if not canary.is_paused:
+        raise refusal("conflict", f"{name} has no paused canary", "check it again")
+    admitted_at = dict(canary.pods)
+    return replace(canary, pods=tuple((pod, admitted_at.get(pod, index)) for pod in pods))
 
 
 def resume(record: Record, t: int, index: int) -> Record:

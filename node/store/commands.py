@@ -19,7 +19,16 @@ from node.model.basic import LINE, MAX_BATCH, MAX_GRANTS, MAX_WHY, Count, Grants
 from node.model.levels import Level
 from node.model.quota import MAX_LIMITS, Limit, Resource, Scope
 from node.store.applier import Cause
-from node.store.canary import OVER, POD_NUMBERS, FirstPods, LastWorkloads, RestartStage, Skipped, Wave
+from node.store.canary import (
+    OVER,
+    POD_NUMBERS,
+    FirstPods,
+    LastWorkloads,
+    PausedPods,
+    RestartStage,
+    Skipped,
+    Wave,
+)
 from node.store.columns import Generation, Sealed, Sizes, Stored, Wrapped, WriteId
 from node.store.rotation import Rotation
 from sidecar.wire import names
@@ -232,6 +241,8 @@ class Admit(_Named, frozen=True, kw_only=True, tag="admit"):
     """Replaces `Canary.first_pods`, unless it is None. The wave stays as it is."""
     last: Annotated[LastWorkloads | None, since(Level.FIRST_PODS)] = None
     """Replaces `Canary.last` in the same way."""
+    pods: Annotated[PausedPods | None, since(Level.AUTHORS)] = None
+    """Replaces the pods of wave 1 of a paused canary, unless it is None."""
 
     @property
     def is_for_startup(self) -> bool:
@@ -243,6 +254,10 @@ class Admit(_Named, frozen=True, kw_only=True, tag="admit"):
 
         Pods and service accounts have the same form as secrets, namespace/name, so `names.is_secret` validates them.
         """
+        if self.pods is not None:
+            if self.wave != Wave.ONE_POD or self.pod or self.untried or self.is_for_startup:
+                raise Rejected("the pods of a pause are admitted alone, to wave 1")
+            return
         if self.is_for_startup:
             is_malformed = self.account and not names.is_secret(self.account)
             if is_malformed or self.pod or self.untried or self.wave == Wave.OVER:

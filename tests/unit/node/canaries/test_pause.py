@@ -7,6 +7,8 @@ import random
 import pytest
 
 from node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, MAX_ACTIVE_CANARIES, MAX_PAUSED_CANARIES
+from node.model.evidence import MIN_WAVE_SECONDS
+from node.model.levels import Level
 from node.store import commands as c
 from node.store.proposing import promotion
 
@@ -272,3 +274,76 @@ def test_no_workload_has_it_in_two_pods_whatever_happens(seed: int) -> None:
     wait_long(shop)
     assert offered(shop) == sorted(pod.name for pod in holders(shop)) != []
     assert resume(shop) == "passed"
+
+
+def two_that_reload(kind: str = "ReplicaSet", replicas: int = 2, level: int = Level.AUTHORS) -> Shop:
+    shop = Shop(level)
+    reloading(shop, "web", replicas, kind)
+    reloading(shop, "worker", replicas, kind)
+    shop.begin(pause=True)
+    return shop
+
+
+def workloads_with_value(cluster: Cluster) -> list[str]:
+    return sorted(pod.name.partition("-")[0] for pod in holders(cluster))
+
+
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_each_workload_that_reloads_has_a_pod_to_check(replicas: int) -> None:
+    shop = two_that_reload(replicas=replicas)
+    shop.until(lambda: holders(shop))
+    assert len(holders(shop)) == 1, "one pod still goes first"
+    pods = until_offered(shop)
+    assert workloads_with_value(shop) == ["web", "worker"]
+    assert pods == sorted(pod.name for pod in holders(shop))
+    assert resume(shop) == "passed"
+
+
+def test_below_its_level_the_store_names_the_workload_that_gets_no_pod() -> None:
+    shop = two_that_reload(level=Level.PAUSES)
+    (pod,) = until_offered(shop)
+    workloads = shop.drivers[shop.leader].pause(shop.record).workloads
+    assert [each.pod for each in workloads] == [f"shop/{pod}", ""]
+
+
+@pytest.mark.slow
+def test_more_workloads_than_a_first_wave_has_successors_all_get_a_pod() -> None:
+    shop = Shop()
+    names = list("abcdefghij")
+    for name in names:
+        reloading(shop, name, 2)
+    shop.begin(pause=True)
+    until_offered(shop)
+    assert workloads_with_value(shop) == names
+    assert resume(shop) == "passed"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(2))
+def test_each_workload_that_reloads_keeps_one_pod_while_pods_come_and_go(seed: int) -> None:
+    chance = random.Random(seed)
+    shop = two_that_reload("StatefulSet", replicas=3)
+    for _ in range(6):
+        until_offered(shop)
+        assert workloads_with_value(shop) == ["web", "worker"]
+        gone = chance.sample(holders(shop), chance.randint(1, 2))
+        for pod in gone:
+            pod.delete()
+        if chance.random() < 0.5:
+            shop.change_leader()
+        shop.run(chance.choice([1, 10]))
+        for pod in gone:
+            shop.create(pod.name, "default", "StatefulSet", restart=False).start()
+        shop.run(3)
+
+
+def test_a_pod_that_reloads_is_offered_only_after_the_time_for_a_graceful_reload() -> None:
+    shop = Shop()
+    reloading(shop, "web", 2)
+    shop.begin(pause=True)
+    while not holders(shop):
+        shop.step(1)
+    for _ in range(int(MIN_WAVE_SECONDS)):
+        shop.step(1)
+        assert not offered(shop)
+    assert len(until_offered(shop)) == 1
