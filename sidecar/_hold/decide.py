@@ -20,25 +20,25 @@ class Trial(enum.Enum):
     """The files still have them. A check that passes is evidence for them, and ends the hold."""
     PROMOTED = enum.auto()
     """All pods get them now, so this one is no worse than any other. The hold ends."""
-    RELOADED = enum.auto()
-    """One was undone or replaced, and the application reloads its files. A check that passes ends the hold."""
+    CHANGED = enum.auto()
+    """One was undone or replaced, and the pod is not restarted for that. A check that passes ends the hold."""
     OUTDATED = enum.auto()
     """One was undone or replaced, and the application keeps it. The pod stays held until it is replaced, because a
     check that reads the files could pass while requests fail."""
 
 
-def trial_of(files: Manifest, on_trial: Mapping[str, int] | None, *, restarts: bool) -> Trial:
+def trial_of(files: Manifest, on_trial: Mapping[str, int] | None, *, restarts: bool, is_restart_due: bool) -> Trial:
     """Return the state of a held pod's trial.
 
     `on_trial` is what the node has said about these files, or None if it has not. `restarts` is whether the application
-    reads its secrets only at startup.
+    reads its secrets only at startup. Even then, some changes cause no restart, such as a foreign secret's removal.
     """
     if restarts:
         # A later version that changes nothing for the application is not in `started`.
         if files.started is None or any(name in files.started for name in files.trials):
-            return Trial.OUTDATED
+            return Trial.OUTDATED if is_restart_due else Trial.CHANGED
     elif not files.trials.items() <= files.versions().items():
-        return Trial.RELOADED
+        return Trial.CHANGED
     # A store knows nothing about the values of a former one.
     if on_trial is None or any(name in on_trial or name in files.former for name in files.trials):
         return Trial.RUNNING

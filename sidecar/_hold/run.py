@@ -63,7 +63,8 @@ class Hold:
         self._index = index
         trial = None
         if self._files.hold_marker == manifest.HELD:
-            trial = trial_of(self._files.manifest, on_trial, restarts=self._restarts)
+            is_restart_due = self._restarts and self._files.notification_pending
+            trial = trial_of(self._files.manifest, on_trial, restarts=self._restarts, is_restart_due=is_restart_due)
         if trial is self._trial:
             return
         self._trial = trial

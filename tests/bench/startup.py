@@ -1,10 +1,11 @@
 """Measures how long a moved pod takes until it is Ready, and where that time goes, beside its twin and the floor.
 
-    python -m tests.bench.startup [--quick] [--json FILE] [--only ROW] [--singles N] [--bursts N] [--crowded N]
+    python -m tests.bench.startup [--quick] [--json FILE] [--only ROW] [--singles N] [--bursts N] [--crowded N] [--held N]
 
 The *twin* has a Kubernetes Secret. The *floor* is the twin with the moved pod's volumes and init containers, which do
 nothing. The *classic* pod is the moved one in `mode: classic`, and the *probe* pod has the startup probe of 0.6.0. Rows:
-`one` pod, `twenty` at once, the pod of the `django` example, and one pod beside `busy` neighbours.
+`one` pod, `twenty` at once, the pod of the `django` example, and one pod beside `busy` neighbours. The row `hold` is the
+lasting cost of `hold=yes` for a node with 50 such pods.
 
 If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used. Otherwise, a lab is started and removed.
 Exit code 0 whatever the figures are, 1 if they could not be measured, 3 if this machine cannot run the lab.
@@ -29,7 +30,7 @@ from ..e2e.applications.__main__ import prepare
 from ..e2e.twins.scene import Document, Scene
 from ..lab import host
 from .runner import LeftOut, positive, run_rows
-from .starts import django, figures, kinds
+from .starts import django, figures, hold, kinds
 from .starts.kinds import CLASSIC, FLOOR, MOVED, PROBE, TWIN
 from .starts.starter import Start, Starter, connected
 from .table import Line, Sample
@@ -44,11 +45,12 @@ RUNNING: Final = ("until the application runs", "s")
 
 @dataclasses.dataclass(frozen=True)
 class Plan:
-    """The repetitions of the rows `one` and `django`, `twenty`, and `busy`."""
+    """The repetitions of the rows `one` and `django`, `twenty`, and `busy`, and the pods of `hold`."""
 
     singles: int = 6
     bursts: int = 2
     crowded: int = 3
+    held: int = 50
 
 
 class Row:
@@ -169,8 +171,9 @@ def main() -> int:
             return row.lines()
 
         rows = {each.__name__: functools.partial(run, each) for each in (Row.one, Row.twenty, Row.django, Row.busy)}
+        rows["hold"] = lambda plan, said: hold.measure(starter(), plan.held, said)
         options = {field.name: positive for field in dataclasses.fields(Plan)}
-        return run_rows(__doc__.partition("\n")[0], rows, Plan(), Plan(1, 1, 1), options, ["ours: the moved pod"])
+        return run_rows(__doc__.partition("\n")[0], rows, Plan(), Plan(1, 1, 1, 2), options, ["ours: the moved pod"])
 
 
 if __name__ == "__main__":

@@ -69,6 +69,16 @@ def traced(injected: Document) -> Document:
     return moved() | {"spec": injected["spec"] | {"initContainers": [sidecar | {"command": command}, gate]}}
 
 
+def verified(hold: str) -> Document:
+    """Return an idle pod with `verify`. Its first check is due only after the measurement, so it needs no server."""
+    annotations = {
+        "raftsafe.io/inject": "true",
+        "raftsafe.io/notify": "restart",
+        "raftsafe.io/verify": f"http GET http://127.0.0.1:8080/ delay=600 within=3600 hold={hold}",
+    }
+    return {"metadata": {"generateName": "hold-", "annotations": annotations}, "spec": pod_spec(IDLE, {"cpu": "1m"})}
+
+
 def marker() -> Document:
     """Return a pod that does nothing, and leaves the machine's room to the measured ones."""
     return {"metadata": {"generateName": "marker-"}, "spec": pod_spec(IDLE, {"cpu": "1m"})}

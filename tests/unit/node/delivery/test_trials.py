@@ -1,0 +1,82 @@
+"""Which versions a node lists as on trial for a sidecar with `hold=yes`. The store and the hub are real."""
+
+from __future__ import annotations
+
+import msgpack
+import pytest
+
+from node.delivery import _trials
+from node.delivery.hub import Hub
+from node.delivery.subscriber import Subscriber, Subscription
+from node.generated.steps import next_step
+from node.model.levels import Level
+from node.store import commands as c
+
+from ..canaries import world as canaries
+from ..canaries.world import NAME
+from ..rotations import world as rotations
+
+NEW_POD = {"pinned": frozenset("*"), "tries_at_startup": True, "is_new": True, "holds": True}
+
+
+def put(store, value, **more):
+    content = {"fields": (("value", 1),), "generation": 1, "write_id": value, "sealed": msgpack.packb({"value": value})}
+    assert store.do(c.Put, name=NAME, grants=("shop/*",), **content, **more)["ok"]
+
+
+def start_canary(world, level=Level.AUTHORS):
+    store = canaries.World(level)
+    world.hub = Hub(store.store, world.opener, "safe-0")
+    put(store, b"one")
+    put(store, b"two", canary=True)
+    store.do(c.Admit, name=NAME, index=store.record.index, wave=1, account="shop/web")
+    return store
+
+
+def test_only_a_pod_that_asks_and_has_the_version_is_told(world):
+    start_canary(world)
+    assert world.take(world.join(**NEW_POD))[-1].trials == {NAME: 2}
+    assert world.take(world.join("shop/worker", **NEW_POD))[-1].trials == {}
+    assert world.take(world.join(**NEW_POD | {"holds": False}))[-1].trials is None
+
+
+def test_nothing_is_held_while_an_older_node_may_lead(world):
+    start_canary(world, Level.AUTHORS - 1)
+    secret, sync = world.take(world.join(**NEW_POD))
+    assert secret.version == 2
+    assert sync.trials is None
+
+
+@pytest.mark.parametrize("ending", ["undo", "put", "canary"])
+def test_version_that_did_not_pass_stays_listed_while_the_pod_has_it(world, ending):
+    store = start_canary(world)
+    if ending == "undo":
+        assert store.do(c.Undo, name=NAME)["ok"]
+    else:
+        put(store, b"three", canary=ending == "canary")
+    world.opener.broken.add(NAME)
+    number = world.join(**NEW_POD | {"is_new": False}, have={NAME: 2})
+    assert world.take(number)[-1].trials == {NAME: 2}
+
+
+@pytest.mark.parametrize("overlap", [None, "1h"])
+def test_scheduled_rotation_is_listed_until_it_has_passed(world, overlap):
+    store = rotations.World()
+    world.hub = Hub(store.store, store.keyring, "safe-0")
+    store.put(overlap=overlap, rotate_canary=True)
+    store.do(next_step(store.keyring, store.keyring, store, store.origin(), store.record).command)
+    store.do(c.Admit(**store.origin(), name=rotations.NAME, index=store.record.index, wave=1, account="shop/web"))
+    number = world.join(**NEW_POD)
+    assert world.take(number)[-1].trials == {rotations.NAME: 2}
+    store.do(c.Admit(**store.origin(), name=rotations.NAME, index=store.record.index, wave=4))
+    (sync,) = world.take(number)
+    assert sync.trials == {}
+
+
+def test_applier_is_not_held_for_a_version_that_waits_for_it():
+    store = rotations.ApplierWorld()
+    store.rotate()
+    assert store.record.is_held
+    held = {rotations.NAME: store.record.version}
+    applier = Subscriber(1, Subscription("shop", "applier", "applier-0", "1", holds=True), held, 0, False)
+    assert _trials.of(applier, store.store) == {}
