@@ -6,6 +6,7 @@ from collections.abc import Mapping, Set
 from dataclasses import dataclass
 from functools import cached_property
 
+from node.canaries._holds import Holds
 from node.canaries.health import Listing
 from node.canaries.replicas import Replicas
 from node.canaries.report import CanaryReport
@@ -37,6 +38,8 @@ class Seen:
     """The digests of the connected pods, if they are known."""
     changes: FieldChanges | None = None
     """The fields that the version changes. If they are not known, every pod counts as reading one."""
+    holds: Holds | None = None
+    """None unless the storage level allows holding pods."""
 
     @property
     def canary(self) -> Canary:

@@ -107,7 +107,9 @@ class Vacancies:
         names = []
         for name, view in self.views.items():
             has_obstacle = view.replicas is not None and view.replicas.obstacle is not None
-            if has_obstacle or not self._takes_part(name, excused):
+            if has_obstacle and not view.can_restart_safely:
+                continue
+            if not self._takes_part(name, excused):
                 continue
             if canary.is_paused and not view.gets_change:
                 continue  # a check of its pod would prove nothing
@@ -118,15 +120,37 @@ class Vacancies:
         return sorted(names, key=self._rank)
 
     def open(self, canary: Canary, excused: Set[str]) -> tuple[FirstPod, ...]:
-        """Open a vacancy in the best workload or, once a first pod has passed, in all that are due."""
+        """Open a vacancy in the best workload or, once a first pod has passed or is verified, in all that are due."""
         known = _by_workload(canary)
         names = self.due(canary, excused)
-        if not has_passed_first_pod(canary):
+        if not has_passed_first_pod(canary) and not self.has_verified(canary):
             names = names[:1]  # a wrong value stops at one pod
         for name in names:
             if name in known or len(known) < MAX_FIRST_PODS:
                 known[name] = self._vacancy(name, known.get(name))
         return tuple(known.values())
+
+    def has_verified(self, canary: Canary) -> bool:
+        """Return whether the first pod of a workload that holds has passed `verify`."""
+        for first in canary.first_pods:
+            view = self.views.get(first.workload)
+            if view is None or not first.holds_place:
+                continue
+            if view.is_verified(first.uid) or (first.has_passed and view.holds):
+                return True
+        return False
+
+    def open_holding(self, canary: Canary, excused: Set[str]) -> tuple[FirstPod, ...] | None:
+        """Open a vacancy in the best workload that holds, unless one is awaited. Return None if none can have one."""
+        known = _by_workload(canary)
+        holding = {name for name, view in self.views.items() if view.holds}
+        if any(known[name].is_awaited for name in holding & known.keys()):
+            return canary.first_pods
+        for name in self.due(canary, excused):
+            if name in holding:
+                known[name] = self._vacancy(name, known.get(name))
+                return tuple(known.values())
+        return None
 
     def last_resort(self, canary: Canary, excused: Set[str]) -> str | None:
         """Return the workload to restart for a pause, if there is no first pod that a user could check."""

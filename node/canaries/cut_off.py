@@ -90,6 +90,11 @@ class CutOffPods:
         """The pods that have been cut off for longer than a move to another store node takes."""
         return [pod for pod in self._pods if self._now - self._since[pod.uid] >= POD_GONE_SECONDS]
 
+    @property
+    def recent(self) -> list[Pod]:
+        """The pods that may only be moving to another store node."""
+        return [pod for pod in self._pods if self._now - self._since[pod.uid] < POD_GONE_SECONDS]
+
     def holds_waves(self, record: Record, reports: Sequence[CanaryReport]) -> bool:
         """Return whether the waves have lost all their pods, and one of them still runs.
 

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import Any, Final
 
+from node.canaries import _holds
 from node.canaries._commands import audited_command as audited_command  # noqa: PLC0414  # it is released here
 from node.canaries._commands import log_step
 from node.canaries._seen import Seen
@@ -224,13 +225,15 @@ class CanaryDriver:
         if self._clock.now() >= self._first_report_at and (active or self._last_reports):
             reports = {}
             digests = {}
+            holds = {}
             for record in active:
                 standings = await self._connected(record)
                 digests[record.name] = digests_of(standings)
+                holds[record.name] = _holds.announcement(standings)
                 reports[record.name] = await self._report_on(record, standings)
             self._last_reports = reports
             encoded = {name: encode_report(report) for name, report in reports.items()}
-            self._raft.announce(canaries=encoded, canary_pods=digests)
+            self._raft.announce(canaries=encoded, canary_pods=digests, canary_holds=holds)
 
     async def _report_on(self, record: Record, standings: list[Standing]) -> CanaryReport:
         """Build the report on this node's pods for one canary. `standings` are those of the connected ones."""
@@ -309,11 +312,17 @@ class CanaryDriver:
             replicas=replicas,
             connected=connected,
             changes=self._changes.get(record.name),
+            holds=self._holds_of(record),
         )
         step = trial.next_step(seen)
         if isinstance(step, Undo):
             return trial.explain(record, step, pods, self._secrets_of)
         return step
+
+    def _holds_of(self, record: Record) -> _holds.Holds | None:
+        if self._store.level < Level.AUTHORS:
+            return None
+        return _holds.merged(by_secret.get(record.name) for by_secret in self._announced("canary_holds").values())
 
     def _secrets_of(self, pod: Pod) -> list[Record]:
         """Return the secrets that a pod names, and the first ones of its namespace."""

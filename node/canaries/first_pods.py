@@ -7,6 +7,8 @@ creates, for whatever reason, fills the vacancy. It is admitted by its UID, and 
 A release that needs a field which the version adds has pods that are *stuck* without it. The first pod must then be of
 that release, so a stuck pod is the one to make room.
 
+A workload that holds (_holds.py) and cannot spare a pod is restarted instead, if its rolling update keeps an old pod.
+
 A paused canary has no time limits, and gives up a first pod only when that terminates, even after it has passed.
 
 Every step is stored in a FirstPod, so a new leader or another safe-control continues where one has stopped.
@@ -18,6 +20,7 @@ from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Final
 
+from node.canaries._holds import has_hold
 from node.canaries.health import HolderState
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Rollback
 from node.canaries.readers import Readers
@@ -48,6 +51,28 @@ class WorkloadView:
     kept: Set[str]
     """The UIDs of the pods that a restart would not replace."""
     readers: Readers | None = None
+    may_hold: bool = False
+    """Whether the storage level allows holds, and the workload is no bystander, whose check others cannot rely on."""
+
+    @property
+    def holds(self) -> bool:
+        """Whether a new pod would be held until it has verified the change. The newest has the present template."""
+        newest = max(self.pods, key=_age_order, default=None)
+        return newest is not None and self._is_proof_by_hold(newest)
+
+    def is_verified(self, uid: str) -> bool:
+        """Return whether a pod has started with the version, and its `verify` check has ended its hold."""
+        pod = self.pod(uid)
+        is_ready_and_healthy = self.states.get(uid) in (HolderState.OBSERVED, HolderState.HEALTHY)
+        return pod is not None and is_ready_and_healthy and self._is_proof_by_hold(pod)
+
+    def _is_proof_by_hold(self, pod: Pod) -> bool:
+        return self.may_hold and has_hold(pod) and self.reads_change(pod)
+
+    @property
+    def can_restart_safely(self) -> bool:
+        """Whether an old pod would keep serving during a restart, until a new one has verified the version."""
+        return self.replicas is not None and self.replicas.keeps_old_pod and self.holds
 
     def reads_change(self, pod: Pod) -> bool:
         return self.readers is None or self.readers.includes(pod)
@@ -125,7 +150,7 @@ class FirstPodWatch:
             return _give_up(first, "its first pods were deleted again and again before one had passed")
         if not first.uid:
             return self._fill(first, view, idle_seconds)
-        if pod is None or is_disrupted(pod) or _yields_to_release(pod, view):
+        if pod is None or _is_taken_away(pod, view) or _yields_to_release(pod, view):
             return self._fill(first._replace(uid="", evict="", evict_uid=""), view, 0.0)
         return self._observe(first, pod, view, idle_seconds)
 
@@ -153,7 +178,7 @@ class FirstPodWatch:
             steps = first.steps if first.is_awaited else 0
             vacancy = first._replace(uid="", outcome="", steps=steps)
             return self._fill(vacancy, view, idle_seconds=0.0)
-        if first.awaits_restart:
+        if first.awaits_restart and not view.can_restart_safely:
             if not _has_new_pod(first, view):
                 self.phase = Phase.NOT_RESTARTED
                 return first
@@ -198,6 +223,8 @@ class FirstPodWatch:
             self.phase = Phase.PENDING  # the value is not the cause, and it is still untried in this workload
             return first
         self.phase = Phase.NOT_EVICTED
+        if evicted is None and _needs_restart(first, view, idle_seconds):
+            return self._restart(first, view, idle_seconds)
         if evicted is None:
             return self._make_room(first, view, idle_seconds)
         if len(view.ready) < MIN_READY_PODS and evicted in view.ready:
@@ -206,6 +233,20 @@ class FirstPodWatch:
             hint = "check that safe-control is running, and the pod's Events and disruption budget"
             return _give_up(first, f"its pod {first.evict} was not evicted {_IN_TIME}; {hint}")
         return first
+
+    def _restart(self, first: FirstPod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
+        """Ask for a restart by naming a pod without its UID. If that pod goes and no first pod comes, ask again."""
+        self.phase = Phase.NOT_RESTARTED
+        if idle_seconds >= PROGRESS_TIMEOUT_SECONDS:
+            hint = "check that safe-control is running, and its Events and quotas"
+            return _give_up(first, f"no restart has brought a new pod {_IN_TIME}; {hint}")
+        with_previous = [pod for pod in view.ready if pod.uid not in view.states and pod.uid not in view.kept]
+        if any(pod.name == first.evict for pod in with_previous):
+            return first
+        if not with_previous or not (view.is_calm or idle_seconds >= CALM_SECONDS):
+            return first
+        newest = max(with_previous, key=_age_order)
+        return first._replace(evict=newest.name, evict_uid="", steps=first.steps + 1)
 
     def _make_room(self, first: FirstPod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
         """Name the pod to evict. A second one is named only after the workload has replaced the last."""
@@ -236,6 +277,25 @@ _IN_TIME: Final = f"within {PROGRESS_TIMEOUT_SECONDS / 60:g} minutes"
 def _give_up(first: FirstPod, why: str) -> Rollback:
     namespace, kind, name = first.workload.split("/")
     return Rollback(f"{namespace}/{name}: this {kind} has not tried the version: {why}")
+
+
+def _is_taken_away(pod: Pod, view: WorkloadView) -> bool:
+    """Return whether a first pod needs a successor. One that has replaced the only old pod has none until it goes."""
+    is_only_pod = view.can_restart_safely and len(view.pods) == 1
+    return is_leaving(pod) if is_only_pod else is_disrupted(pod)
+
+
+def _needs_restart(first: FirstPod, view: WorkloadView, idle_seconds: float) -> bool:
+    """Return whether a restart is to bring the first pod of a workload that holds, because no eviction can."""
+    if view.replicas is None or not view.can_restart_safely or view.stuck or view.blocking:
+        return False
+    if first.awaits_restart or view.replicas.obstacle is not None:
+        return True
+    return bool(view.ready) and not view.can_spare_pod and idle_seconds >= CALM_SECONDS
+
+
+def _age_order(pod: Pod) -> tuple[int, str]:
+    return pod.created_ms, pod.name
 
 
 def _yields_to_release(pod: Pod, view: WorkloadView) -> bool:

@@ -375,7 +375,7 @@ class PodHealth:
             baseline.running_since = self._listing.began
         if status.ready:
             return self._judge_ready(pod, status, baseline)
-        limit = self._startup_limit(pod, status)
+        limit = self._startup_limit(pod, status) + status.hold_seconds
         if self._listing.began - baseline.running_since >= limit:
             return HolderState.FAILED, f"it started with this version, and was not Ready within {limit:.0f} s"
         return HolderState.STARTING, ""

@@ -1,6 +1,7 @@
 """Decides the last stage of a canary: pods that read the secret only at startup. Pure.
 
 1. One workload tries the version in one pod (_vacancies.py). Once that has passed, each other workload does.
+   A workload that holds (_holds.py) does so before the waves, and the others wait only until its pod is verified.
 2. If no workload can spare a pod, the leader admits one service account instead. safe-control restarts one of its
    workloads, and all its new pods start with the version.
 3. The leader admits all service accounts, and the workloads restart together. Those that stop their only pod go last.
@@ -20,7 +21,7 @@ one after the other, up to MAX_ACCOUNTS.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from node.canaries import updates
@@ -152,19 +153,22 @@ class StartupStage:
         health: PodHealth,
         listing: Listing,
         readers: Readers | None = None,
+        may_hold: bool = False,
     ) -> None:
         """Take in what first pods need. Call it after `follow`, if the storage level has them."""
         self._vacancies.staying = {pod.uid for pod in listing.pods if not is_leaving(pod)}
         states = _startup_states(health)
         connected = {uid for report in reports for uid in report.restartable or ()}
         self._vacancies.views = {
-            name: WorkloadView(update.pods, replicas.get(name), states, connected, listing.kept, readers)
+            name: WorkloadView(update.pods, replicas.get(name), states, connected, listing.kept, readers, may_hold)
             for name, update in self.updates.items()
         }
 
     def set_bystanders(self, workloads: Set[str], *, are_awaited: bool) -> None:
         """Let these workloads go after all others, or take no part. Call it after each `follow`."""
         self._bystanders = workloads
+        for name in self._vacancies.views.keys() & workloads:
+            self._vacancies.views[name] = replace(self._vacancies.views[name], may_hold=False)
         for name in () if are_awaited else workloads:
             self.updates.pop(name, None)
             self._vacancies.views.pop(name, None)
@@ -194,6 +198,24 @@ class StartupStage:
             return result
         return _step_to(canary, result)
 
+    def has_verified(self, canary: Canary) -> bool:
+        return self._vacancies.has_verified(canary)
+
+    def has_holding_workload(self, canary: Canary, excused: Set[str]) -> bool:
+        """Return whether a workload that holds awaits its first pod, or can get one."""
+        return self._vacancies.open_holding(canary, excused) is not None
+
+    def next_holding_step(self, canary: Canary, excused: Set[str]) -> WorkloadStep | None:
+        """Return the step that asks for the first pod of a workload that holds, if that is due."""
+        first_pods = self._vacancies.open_holding(canary, excused)
+        return None if first_pods is None else _step_to(canary, first_pods)
+
+    def _step_beside_awaited(self, canary: Canary, excused: Set[str]) -> WorkloadStep | None:
+        """Let the other first pods come while a verified one is still observed."""
+        if not self.has_verified(canary):
+            return None
+        return _step_to(canary, self._vacancies.open(canary, excused))
+
     def restart_timers(self) -> None:
         """Forget how long the first pods have been awaited, because a pause does not count."""
         self._vacancies.restart_timers()
@@ -201,7 +223,7 @@ class StartupStage:
     def next_paused_step(self, canary: Canary, excused: Set[str], *, has_wave_pod: bool) -> WorkloadStep | None:
         """Return the next step of a paused canary whose wave is done. `has_wave_pod` is whether its pod tries it."""
         if awaits_first_pod(canary):
-            return None
+            return self._step_beside_awaited(canary, excused)
         step = _step_to(canary, self._vacancies.open(canary, excused))
         if step is not None or has_wave_pod:
             return step
@@ -254,7 +276,7 @@ class StartupStage:
         if error:
             return Rollback(f"the API server does not list the pods: {error}") if is_overdue else None
         if awaits_first_pod(canary):
-            return None
+            return self._step_beside_awaited(canary, excused)
         if blocked and blocked >= admitted.keys():  # the wait for a user is no reason to undo
             is_overdue = False
         if not canary.accounts:  # first pods come only before the restarts

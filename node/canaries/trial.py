@@ -3,6 +3,7 @@
 Each decision takes in what was seen (_seen.py), undoes the version if a pod has failed, and otherwise advances. A
 canary goes through these stages, and health.py judges the pods of all of them:
 
+    held pod      only with `hold=yes`: one first pod passes `verify` before all else    _holds.py
     first wave    one pod that reloads the secret gets the version                       progress.py
     pause         only on request: one pod of each workload, and then a user decides     _pause.py
     later waves   a quarter of the pods that reload it, and then all                     progress.py
@@ -24,13 +25,14 @@ from typing import Final
 
 from node.canaries._bystanders import UNNAMED, Bystanders
 from node.canaries._failures import ReportedFailures
+from node.canaries._holds import has_hold
 from node.canaries._pause import PausedWave, PauseStatus
 from node.canaries._seen import Seen
 from node.canaries._suspects import Suspects
 from node.canaries._undo import Undo
 from node.canaries.cut_off import CUT_OFF, CutOffPods
 from node.canaries.health import HolderState, Listing, PodHealth, facts_of
-from node.canaries.progress import Admission, CanaryProgress, Rollback
+from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Admission, CanaryProgress, Rollback
 from node.canaries.readers import Readers
 from node.canaries.replicas import Replicas
 from node.canaries.report import CanaryReport
@@ -55,6 +57,17 @@ def _unscheduled_readers(secret: str, listing: Listing) -> set[str]:
     """Return the workloads that would try the version in a wave, but have no pod on a Kubernetes node."""
     waiting = {pod.group for pod in listing.pods if not pod.scheduled and proof_of(facts_of(secret, pod)).tries}
     return waiting.difference(pod.group for pod in listing.pods if pod.scheduled)
+
+
+def _with_hold(undo: Undo, seen: Seen) -> Undo:
+    """Add to the reason for an undo that its pod was held, and what `verify` answered."""
+    answer = seen.holds.answers.get(undo.pod) if seen.holds else None
+    if answer is None:
+        return undo
+    why = f"{undo.why}; the pod was held, and never became Ready"
+    if answer not in undo.why:
+        why += f" (verify: {answer})"
+    return replace(undo, why=why)
 
 
 class Trial:
@@ -124,9 +137,9 @@ class Trial:
             return None  # a new leader cannot tell yet whose failures count
         wave_step = self._decide_waves(seen)
         if isinstance(wave_step, Undo):
-            return wave_step
+            return _with_hold(wave_step, seen)
         if self._health.failure:
-            return Undo(self._health.failure, self._health.failed_pod)
+            return _with_hold(Undo(self._health.failure, self._health.failed_pod), seen)
         step = self._advance(seen, wave_step)
         if isinstance(step, Rollback):
             return Undo(step.why)  # the startup stage gives up on a workload, and blames no pod
@@ -165,6 +178,8 @@ class Trial:
             return self._with_findings(seen.record, seen.listing, first_pod_step)
         if self._awaits_list(seen):
             return None
+        if self._awaits_held_pod(seen):
+            return self._with_findings(seen.record, seen.listing, self._decide_hold(seen))
         if seen.canary.is_paused:
             return self._decide_pause(seen, wave_step)
         if wave_step is None:
@@ -174,6 +189,29 @@ class Trial:
             return self._with_findings(seen.record, seen.listing, wave_step)
         startup_step = self._decide_startup(seen.record, seen.listing, seen.now, seen.may_restart_together)
         return self._with_findings(seen.record, seen.listing, self._cut_off.hold(startup_step))
+
+    def _awaits_held_pod(self, seen: Seen) -> bool:
+        """Return whether no further pod may get the version, because a workload that holds has yet to verify it."""
+        canary = seen.canary
+        if seen.holds is None or not needs_restart(seen.record):
+            return False
+        if canary.accounts or self._startup.has_verified(canary):
+            return False
+        if seen.holds.can_hold and (seen.listing.is_pending or seen.listing.error):
+            return True  # only a list can show whether that pod's workload takes part
+        if any(pod.restarts and has_hold(pod) for pod in self._cut_off.recent):
+            return True  # its workload takes part once it has connected again, or counts as cut off
+        return self._startup.has_holding_workload(canary, self._excused_workloads)
+
+    def _decide_hold(self, seen: Seen) -> Step | None:
+        """Return the next step while `_awaits_held_pod`."""
+        if not seen.all_reported or seen.listing.is_pending:
+            return None
+        if not seen.listing.error:
+            return self._startup.next_holding_step(seen.canary, self._excused_workloads)
+        if seen.canary.is_paused or seen.now - max(self._began, seen.listing.began) < PROGRESS_TIMEOUT_SECONDS:
+            return None
+        return Rollback(f"the API server does not list the pods: {seen.listing.error}")
 
     def _advance_first_pods(self, seen: Seen) -> WorkloadStep | Rollback | None:
         """Return the next step of the first pods that have been asked for. It needs current knowledge of all pods."""
@@ -363,7 +401,14 @@ class Trial:
             )
             self._startup.follow(seen.record, workloads, self._health, seen.listing, seen.now)
             if seen.replicas is not None:
-                self._startup.follow_replicas(seen.replicas, seen.reports, self._health, seen.listing, self._readers)
+                self._startup.follow_replicas(
+                    seen.replicas,
+                    seen.reports,
+                    self._health,
+                    seen.listing,
+                    self._readers,
+                    may_hold=seen.holds is not None,
+                )
 
     def _follow_bystanders(self, seen: Seen) -> None:
         self._bystanders = Bystanders(seen.record.name, seen.listing.pods)

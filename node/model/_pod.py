@@ -89,6 +89,11 @@ class Container(Part, frozen=True):
         return next((variable.value for variable in self.env if variable.name == "SAFE_TARGET"), None)
 
     @property
+    def has_hold(self) -> bool:
+        """Whether it is raftsafe's sidecar in a pod with `hold=yes`."""
+        return self.target is not None and Variable(name="SAFE_HOLD", value="true") in self.env
+
+    @property
     def is_injected_init(self) -> bool:
         """Whether it fetches the pod's first files or waits for them, and does not just have that name."""
         if not re.fullmatch(rf"{_GATE}(-\d+)?", self.name):
@@ -238,9 +243,25 @@ class Pod(Part, frozen=True):
         return was_ended or self.is_terminating or self.status.condition("DisruptionTarget").is_true
 
     @property
+    def is_held(self) -> bool:
+        """Whether its application runs, and a sidecar with `hold=yes` has not let it become Ready yet.
+
+        Such a sidecar is also unready for a moment after its own restart. The pod's readiness has then changed since
+        the application started.
+        """
+        sidecars = self.status.of(each for each in self.spec.lasting_containers if each.has_hold)
+        if all(each.ready for each in sidecars):
+            return False
+        applications = self.status.of(each for each in self.spec.containers if not each.is_ours)
+        unready_since_ms = self.status.condition("Ready").changed_ms
+        return any(each.state.running and unready_since_ms <= each.started_ms for each in applications)
+
+    @property
     def is_sidecar_down(self) -> bool:
-        """Whether a long-running sidecar of raftsafe is not ready."""
+        """Whether a long-running sidecar of raftsafe is not ready, for another reason than a hold."""
         sidecars = (each for each in self.spec.lasting_containers if each.target is not None)
+        if self.is_held:
+            return not all(each.state.running for each in self.status.of(sidecars))
         return not all(each.ready for each in self.status.of(sidecars))
 
 

@@ -10,6 +10,7 @@ from node.model._pod import Container, ContainerStatus, Pod, Status, Terminated
 from node.model._timestamps import milliseconds
 from node.model.evidence import MAX_OBSERVATION_SECONDS
 from node.rotations import _probes
+from sidecar.settings.notify_rule import parse_verify
 
 CRASH_LOOP_MS: Final = 600_000
 """A container that has run for this long is in no crash loop. The kubelet then resets its back-off."""
@@ -64,6 +65,12 @@ class Health:
     """Until when a container that has crashed repeatedly can be expected to crash again."""
     is_sidecar_down: bool = False
     """The sidecar is not ready, which makes the pod look like one on a NotReady Kubernetes node."""
+    has_hold: bool = False
+    """Its `verify` check has `hold=yes`."""
+    is_held: bool = False
+    """Its sidecar has not let it become Ready yet. It counts as starting, like a pod with a closed readiness gate."""
+    hold_seconds: float = 0.0
+    """How long that check may take, once the application listens."""
 
     def is_stable(self, wall_ms: int) -> bool:
         """Return whether it is ready, and not just between two crashes."""
@@ -91,7 +98,8 @@ def of(pod: Pod, probes: _probes.ProbeTimes) -> Health | None:
     readiness = status.condition("Ready")
     # A readiness gate is an extra condition that a pod declares. While one is false, the containers do not count as
     # ready.
-    gate_is_closed = readiness.reason == "ReadinessGatesNotReady"
+    gate_is_closed = readiness.reason == "ReadinessGatesNotReady" or pod.is_held
+    holding = [each for each in pod.spec.lasting_containers if each.has_hold]
     containers_ready = bool(main_states) and all(each.ready for each in states) and not gate_is_closed
     ready = containers_ready and readiness.is_true
     changed_ms = readiness.changed_ms
@@ -118,6 +126,9 @@ def of(pod: Pod, probes: _probes.ProbeTimes) -> Health | None:
         succeeded=status.phase == "Succeeded" and not pod.is_stopped,
         looping_until_ms=max(map(_looping_until_ms, states), default=0),
         is_sidecar_down=pod.is_sidecar_down,
+        has_hold=bool(holding),
+        is_held=pod.is_held,
+        hold_seconds=max(map(_verify_seconds, holding), default=0.0),
     )
 
 
@@ -217,6 +228,16 @@ def _startup_seconds(states: Sequence[ContainerStatus], ready_ms: int) -> float 
     """Return the time from the start of the first container until the pod became ready, or None if unknown."""
     started_ms = min(each.started_ms for each in states)
     return max(0.0, (ready_ms - started_ms) / 1000) if started_ms and ready_ms else None
+
+
+def _verify_seconds(sidecar: Container) -> float:
+    """Return how long a sidecar's `verify` check may take to pass."""
+    text = next((variable.value for variable in sidecar.env if variable.name == "SAFE_VERIFY"), "")
+    try:
+        rule = parse_verify(text)
+    except ValueError:
+        return 0.0  # the sidecar refuses it too, and never starts
+    return 0.0 if rule is None else rule.delay + rule.within + rule.timeout
 
 
 def _allowed_startup_seconds(container: Container) -> float:

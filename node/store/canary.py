@@ -102,7 +102,7 @@ class FirstPod(NamedTuple):
 
     @property
     def awaits_restart(self) -> bool:
-        """Whether a paused canary restarts the workload to get a new pod, because none can be evicted."""
+        """Whether the canary restarts the workload to get a new pod, because none can be evicted."""
         return bool(self.evict) and not self.evict_uid
 
     def may_be_filled_by(self, namespace: str, pod: str) -> bool:

@@ -43,7 +43,7 @@ class CanaryRestarts:
         if not (orders or awaited or accounts) or self._versions.is_held(secret):
             return
         for first in orders:
-            if first.restart:  # the canary is paused, and no workload can spare a pod
+            if first.restart:  # the workload cannot spare a pod, and holds or is needed for a pause
                 self._restart_for_first_pod(namespace, receipts, first, secret, canary)
             else:
                 self._make_room(namespace, receipts, first, secret, canary)
@@ -76,7 +76,7 @@ class CanaryRestarts:
         if receipt is None:
             return  # no store node has confirmed its service account
         candidates = self._candidates(namespace, {receipt.serviceaccount}, receipts, secret, canary)
-        # Other workloads may share that service account, and a pause restarts only this one.
+        # Other workloads may share that service account, and only this one is to be restarted.
         own = [each for each in candidates if each.workload == namespace.workload_of(pod)]
         self._try_version(namespace, receipts, own, secret, canary)
 

@@ -161,7 +161,8 @@ def test_nothing_is_announced_without_a_canary(world: World) -> None:
     world.put(b"two", canary=True)
     world.until(lambda: world.record.canary is None)
     world.step()
-    assert all(parts == {"canaries": {}, "canary_pods": {}} for parts in world.announcements.values())
+    nothing = {"canaries": {}, "canary_pods": {}, "canary_holds": {}}
+    assert all(parts == nothing for parts in world.announcements.values())
 
 
 def test_a_canary_begins_when_its_version_is_valid() -> None:

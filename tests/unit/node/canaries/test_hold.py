@@ -1,0 +1,255 @@
+"""A workload with `hold=yes` tries a value before all others, in a pod that is not Ready until `verify` has passed."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from node.model.answers import blamed_namespace
+from node.model.levels import Level
+
+from .cluster import Pod, timestamp
+from .shop import Shop, Workload, cut_off
+from .world import NAME
+
+URL = "http://127.0.0.1:8080/checkout"
+REJECTED = f"GET {URL} answered 500"
+REFUSED = f"GET {URL}: connection refused"
+
+
+class Web(Workload):
+    """Its own probes pass with any value. `answer` is what `verify` gets with the new one, or "" for a success."""
+
+    def __init__(self, shop: Shop, replicas: int, answer: str = "", within: int = 5, **spec: Any) -> None:
+        self.answer = answer
+        self.within = within
+        self.held: dict[Pod, float] = {}
+        super().__init__(shop, "web", replicas, **spec)
+
+    @property
+    def ready(self) -> list[Pod]:
+        return [pod for pod in super().ready if pod not in self.held]
+
+    def add_pod(self) -> Pod:
+        pod = super().add_pod()
+        (sidecar,) = pod.object["spec"]["initContainers"]
+        sidecar["env"].append({"name": "SAFE_VERIFY", "value": f"http GET {URL} within={self.within}"})
+        sidecar["env"].append({"name": "SAFE_HOLD", "value": "true"})
+        sidecar["readinessProbe"] = {"exec": {}, "failureThreshold": 2**31 - 1}
+        return pod
+
+    def start(self, pod: Pod) -> None:
+        pod.start(ready=False, verifies=True)
+        pod.sidecar.holds = True
+        pod.container["ready"] = True
+        running = {"running": {"startedAt": timestamp(self.shop.now)}}
+        pod.object["status"]["initContainerStatuses"] = [{"name": "safe", "ready": False, "state": running}]
+        if pod.versions == [2] and self.shop.record.trying:
+            self.held[pod] = self.shop.now
+            pod.report = {"told": 0, "held": self.answer or REFUSED, "held_for": {NAME: 2}}
+        else:
+            set_sidecar_ready(pod, True)
+
+    def _run(self, pod: Pod, age: float) -> None:
+        if pod not in self.held:
+            super()._run(pod, age)
+        elif not self.answer:
+            del self.held[pod]
+            pod.report = {"verified": {NAME: 2}}
+            set_sidecar_ready(pod, True)
+        elif self.answer != REFUSED and self.shop.now - self.held[pod] >= self.within:
+            pod.report = {"unwell": self.answer, "held": self.answer, "held_for": {NAME: 2}}
+
+
+def set_sidecar_ready(pod: Pod, is_ready: bool) -> None:
+    pod.object["status"]["initContainerStatuses"][0]["ready"] = is_ready
+    pod.condition.update(status=str(is_ready), lastTransitionTime=timestamp(pod.cluster.now))
+
+
+class Team:
+    """A web server, a worker that would otherwise go before it, and a pod that rereads its file."""
+
+    def __init__(self, replicas: int = 3, level: int = Level.AUTHORS, **web: Any) -> None:
+        self.shop = Shop(level)
+        self.web = Web(self.shop, replicas, **web)
+        self.worker = Workload(self.shop, "mailer", 2)
+        self.reloader = self.shop.create("cache-0", "default", restart=False).start()
+
+    @property
+    def has_spread(self) -> bool:
+        return bool(self.worker.with_value) or 2 in self.reloader.versions
+
+    @property
+    def seconds(self) -> float:
+        return self.shop.now - self.shop.began
+
+    def assert_stopped_at_held_pod(self) -> None:
+        outcome = self.shop.finish()
+        pod = self.web.with_value[-1]
+        assert outcome == f"undone: shop/{pod.name}: {REJECTED}; the pod was held, and never became Ready"
+        assert blamed_namespace(self.shop.record.canary.why) == "shop"
+        assert not self.has_spread
+        assert self.web.fewest_ready >= 1
+
+    def assert_reached_all(self) -> None:
+        assert self.shop.finish() == "passed"
+        assert self.shop.record.skipped == ()
+        assert {pod.versions[0] for pod in (*self.web.pods, *self.worker.pods)} == {2}
+        assert self.web.fewest_ready >= 1
+
+
+def disturb(team: Team, event: str) -> None:
+    if event == "leader":
+        team.shop.change_leader()
+    else:
+        team.web.deploy()
+        team.worker.deploy()
+
+
+@pytest.mark.parametrize("pause", [False, True])
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_a_wrong_value_stops_at_the_held_pod(replicas: int, pause: bool) -> None:
+    team = Team(replicas, answer=REJECTED)
+    team.shop.begin(pause)
+    team.assert_stopped_at_held_pod()
+    assert len(team.web.with_value) == 1
+    assert team.seconds <= 40
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_a_right_value_passes_in_two_observations(replicas: int) -> None:
+    team = Team(replicas)
+    team.shop.begin()
+    team.assert_reached_all()
+    assert team.seconds < 300
+
+
+def test_one_replica_is_restarted_once() -> None:
+    team = Team(1)
+    team.shop.begin()
+    team.shop.until(lambda: team.has_spread)
+    (first,) = team.web.pods
+    set_sidecar_ready(first, False)  # its sidecar restarts
+    team.shop.run(3)
+    set_sidecar_ready(first, True)
+    team.assert_reached_all()
+    assert team.web.with_value == [first]
+
+
+@pytest.mark.parametrize("steps", range(0, 8))
+@pytest.mark.parametrize("event", ["leader", "deployment"])
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_nothing_in_the_middle_lets_a_wrong_value_spread(replicas: int, event: str, steps: int) -> None:
+    team = Team(replicas, answer=REJECTED)
+    team.shop.begin()
+    team.shop.run(steps)
+    disturb(team, event)
+    assert team.shop.finish().startswith("undone: shop/web-")
+    assert not team.has_spread
+
+
+@pytest.mark.parametrize("steps", [3, 20])
+@pytest.mark.parametrize("event", ["leader", "deployment"])
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_nothing_in_the_middle_undoes_a_right_value(replicas: int, event: str, steps: int) -> None:
+    team = Team(replicas)
+    team.shop.begin()
+    team.shop.run(steps)
+    disturb(team, event)
+    team.assert_reached_all()
+
+
+@pytest.mark.parametrize("obstacle", ["permission", "budget", "budget for now"])
+def test_a_workload_that_allows_no_eviction_still_goes_first(obstacle: str) -> None:
+    team = Team(answer=REJECTED)
+    if obstacle == "permission":
+        team.shop.evictions_allowed = False
+    else:
+        team.shop.add_budget(team.web, allowed=0, required=3 if obstacle == "budget" else 2)
+    team.shop.begin()
+    team.assert_stopped_at_held_pod()
+    assert team.web.fewest_ready == 3
+
+
+def test_a_pause_reaches_the_other_workloads_without_an_observation() -> None:
+    team = Team(1)
+    team.shop.begin(pause=True)
+    team.shop.run(28)
+    pause = team.shop.drivers[team.shop.leader].pause(team.shop.record)
+    assert pause.complete
+    assert "shop/web-1" in pause.pods
+    assert "shop/mailer-2" in pause.pods
+
+
+def test_no_workload_restarts_while_the_verified_pod_is_observed() -> None:
+    team = Team()
+    team.web.fails_after = 85
+    team.shop.begin()
+    assert team.shop.finish() == "undone: shop/web-3: it was Ready, and lost readiness with this version"
+    assert len(team.web.with_value) == 1
+    assert len(team.worker.with_value) == 1
+
+
+def test_an_application_that_never_listens_is_undone_with_the_answer() -> None:
+    team = Team(answer=REFUSED)
+    team.shop.begin()
+    outcome = team.shop.finish()
+    assert outcome.startswith("undone: shop/web-3: it started with this version, and was not Ready within")
+    assert outcome.endswith(f"the pod was held, and never became Ready (verify: {REFUSED})")
+    assert not team.has_spread
+
+
+def test_the_limit_for_becoming_ready_does_not_shorten_within() -> None:
+    team = Team(answer=REJECTED, within=150)
+    team.shop.begin()
+    team.shop.run(45)
+    team.web.answer = ""
+    team.assert_reached_all()
+
+
+def test_an_outage_in_the_last_step_is_ended_by_a_prompt_undo() -> None:
+    team = Team()
+    team.shop.begin()
+    team.shop.until(lambda: team.shop.record.trying.restart_stage == "all")
+    team.web.answer = REJECTED
+    team.shop.run(8)
+    assert REJECTED in team.shop.outcome
+
+
+def test_no_wave_begins_without_a_list_of_pods() -> None:
+    team = Team(answer=REJECTED)
+    team.shop.api_is_up = False
+    team.shop.begin()
+    assert team.shop.finish().startswith("undone: the API server does not list the pods")
+    assert not team.has_spread
+
+
+def test_no_wave_begins_while_the_holding_pod_moves_to_another_node() -> None:
+    team = Team(1, answer=REJECTED)
+    (pod,) = team.web.pods
+    team.web.can_schedule = False
+    cut_off(pod)
+    team.shop.begin()
+    team.shop.run(4)
+    pod.sidecar = pod.kept_sidecar
+    team.web.can_schedule = True
+    team.assert_stopped_at_held_pod()
+
+
+def test_a_restart_that_never_comes_undoes_the_value() -> None:
+    team = Team(1)
+    team.shop.control_is_up = False
+    team.shop.begin()
+    assert team.shop.finish().startswith("undone: shop/web: this Deployment has not tried the version: no restart")
+    assert not team.has_spread
+
+
+@pytest.mark.parametrize(
+    "setup", [{"strategy": {"type": "Recreate"}}, {"kind": "StatefulSet"}, {"level": Level.PAUSES}]
+)
+def test_an_only_pod_that_cannot_be_kept_does_not_go_first(setup: dict[str, Any]) -> None:
+    team = Team(1, **setup)
+    team.shop.begin()
+    team.shop.until(lambda: team.worker.with_value)
+    assert team.web.restarted_at is None
