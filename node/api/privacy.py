@@ -69,6 +69,7 @@ class PodFilter:
             serviceaccount=self._pseudonym(secret, pod.namespace, pod.pod, pod.serviceaccount),
             detail=f"{_sentences.NOTIFY_DETAIL}failed" if pod.notification_failed else "",
             unwell=HIDDEN_HEALTH_REASON if pod.unwell else "",
+            held=HIDDEN_HEALTH_REASON if pod.held else "",
         )
 
     def consumer(self, secret: str, consumer: Consumer) -> Consumer:

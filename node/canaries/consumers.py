@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from node.canaries._bystanders import is_bystander
+from node.canaries._holds import has_hold
 from node.canaries.cut_off import must_connect
 from node.canaries.health import OBSERVATION_SECONDS, STATUS_DELAY_SECONDS
 from node.canaries.observer import CONTROL_ACCOUNT, DEFAULT_NAMESPACE
@@ -28,7 +29,7 @@ from node.model._documents import Document
 from node.model._timestamps import milliseconds
 from node.model._workload import template_of
 from node.model.answers_consumers import Consumer, Consumers
-from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod
+from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod, NotHeld
 from node.model.levels import Level
 from node.model.workloads import waits_for_unready_pods, wants_pods
 from node.rotations.census import Census, Pod, list_objects, probes_of, reading_of, scopes
@@ -114,9 +115,20 @@ class ConsumerFinder:
                 if_disconnected=causes.get(pod.full_name, ""),
                 blocks_update=_blocks_update(pod, documents.get(pod.group)),
                 needs_min_ready=_needs_min_ready(pod, documents.get(pod.group)),
+                holds=has_hold(pod),
+                not_held=self._why_not_held(pod, replicas.get(pod.group)),
             )
             for pod in listed
         ]
+
+    def _why_not_held(self, pod: Pod, replicas: Replicas | None) -> str:
+        if not has_hold(pod):
+            return ""
+        if self._level() < Level.AUTHORS:
+            return NotHeld.LEVEL
+        if replicas is None or replicas.keeps_old_pod:
+            return ""
+        return NotHeld.NO_OLD_POD
 
     def _probe_seconds(self, pod: Pod) -> int:
         """Return how long a canary that began now would have to observe the pod, or the one that replaces it."""
@@ -154,11 +166,14 @@ class ConsumerFinder:
         """Return the reason for each of these pods' workloads in which one pod could not go first at the moment."""
         ready = Counter(pod.group for pod in restarted if pod.status and pod.status.ready and not pod.status.leaving)
         workloads = {pod.group for pod in restarted}
+        holding = {pod.group for pod in restarted if has_hold(pod) and self._level() >= Level.AUTHORS}
         reasons = {}
         for name in workloads:
             if (replicas := found.get(name)) is None:
                 is_crowded = len(workloads) > MAX_WORKLOADS
                 reasons[name] = NoFirstPod.TOO_MANY_WORKLOADS if is_crowded else NoFirstPod.UNREADABLE
+            elif name in holding and replicas.keeps_old_pod and ready[name]:
+                continue  # if no pod can be evicted, a restart brings its first pod
             elif replicas.obstacle is not None:
                 reasons[name] = replicas.obstacle
             elif self._level() < Level.FIRST_PODS:

@@ -70,6 +70,10 @@ class WorkloadView:
         return self.may_hold and has_hold(pod) and self.reads_change(pod)
 
     @property
+    def has_one_replica(self) -> bool:
+        return self.replicas is not None and self.replicas.desired == 1
+
+    @property
     def can_restart_safely(self) -> bool:
         """Whether an old pod would keep serving during a restart, until a new one has verified the version."""
         return self.replicas is not None and self.replicas.keeps_old_pod and self.holds
@@ -138,6 +142,8 @@ class FirstPodWatch:
     def __init__(self) -> None:
         self.phase = Phase.NOT_RESTARTED
         """What the canary waits for."""
+        self._verified_uid = ""
+        """The last first pod that has passed `verify` while it was held."""
         self._progress: object = None
         """Changes whenever the workload's pods or its FirstPod do. Only compared for equality."""
         self._progress_at = 0.0
@@ -151,6 +157,10 @@ class FirstPodWatch:
         if not first.uid:
             return self._fill(first, view, idle_seconds)
         if pod is None or _is_taken_away(pod, view) or _yields_to_release(pod, view):
+            if first.uid == self._verified_uid and view.has_one_replica:
+                # The last step restarts it anyway. A restart now could replace the first pod of another secret's
+                # canary, which would then do the same.
+                return first._replace(outcome="waived")
             return self._fill(first._replace(uid="", evict="", evict_uid=""), view, 0.0)
         return self._observe(first, pod, view, idle_seconds)
 
@@ -197,6 +207,8 @@ class FirstPodWatch:
 
     def _observe(self, first: FirstPod, pod: Pod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
         """Follow the admitted pod until it has passed."""
+        if view.is_verified(pod.uid):
+            self._verified_uid = pod.uid
         state = view.states.get(pod.uid)
         if state is HolderState.HEALTHY:
             return first._replace(outcome="passed")

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 from node.model.answers import HIDDEN, Answer, doc, one_of
 from node.model.cut_off import CAUSES
-from node.model.evidence import NoFirstPod
+from node.model.evidence import NoFirstPod, NotHeld
 from node.model.field_changes import Reading
 
 HIDDEN_NOT_REPLACED: Final = "it is paused, or its update strategy keeps its pods"
@@ -48,6 +48,8 @@ class Consumer(Answer, frozen=True, kw_only=True):
     needs_min_ready: Annotated[
         bool, doc("A longer minReadySeconds would keep old pods while a new one is observed.")
     ] = False
+    holds: Annotated[bool, doc("Its `verify` check has `hold=yes`.")] = False
+    not_held: Annotated[str, one_of("", *NotHeld, description="Why that would not keep requests from failing.")] = ""
 
     @property
     def reading(self) -> Reading:

@@ -58,6 +58,13 @@ class NoFirstPod(enum.StrEnum):
     UNREADABLE = "unreadable"
 
 
+class NotHeld(enum.StrEnum):
+    """Why a wrong value would fail requests although a pod has `hold=yes`. The API shows the values."""
+
+    LEVEL = "level"
+    NO_OLD_POD = "no_old_pod"
+
+
 class PodFacts(NamedTuple):
     """How a pod uses one secret. The first five come from its sidecar or its spec, the others from the API server."""
 

@@ -16,7 +16,7 @@ from statefulset import output
 from statefulset.client import canaries, merge
 from statefulset.client.errors import ClientError
 from statefulset.client.merge import Rollout, full_name
-from statefulset.rollouts import _slow_probes
+from statefulset.rollouts import _holds, _slow_probes
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
@@ -28,6 +28,7 @@ UPGRADE_STORE: Final = "it reads the secret only at startup, which needs store n
 _FOREIGN: Final = "a workload in another namespace"
 _RESTART: Final = "`raftsafe.io/notify: restart`"
 _VERIFY: Final = "`raftsafe.io/verify: http GET http://127.0.0.1:PORT/PATH`"
+_HOLD: Final = "`raftsafe.io/verify: http GET http://127.0.0.1:PORT/PATH hold=yes`"
 EXPLANATIONS: Final = {
     Gap.FILE_ONLY: f"it only receives the file; add {_RESTART} or, if it rereads the file, {_VERIFY}",
     Gap.NO_RESTART: f"it reads the secret only at startup; add {_RESTART} to the pod template",
@@ -41,8 +42,10 @@ EXPLANATIONS: Final = {
     Gap.UNCHECKED_SIGNAL: f"a reload that fails after a signal leaves it Ready; add {_VERIFY} with a path that needs "
     f"the new value, or use {_RESTART}",
     Gap.UNCHECKED_RELOAD: f"nothing checks it after its reload; add {_VERIFY} with a path that needs the new value",
-    Gap.NO_PROBE: "it has no readiness probe, so only a crash counts; add a `readinessProbe` that needs the secret",
-    Gap.PORT_PROBE: "its probe only opens a port; use an `httpGet` or `exec` readiness probe that needs the secret",
+    Gap.NO_PROBE: f"it has no readiness probe, so only a crash counts; if it serves HTTP, add {_HOLD} with a path "
+    "that needs the secret, and otherwise a `readinessProbe` that does",
+    Gap.PORT_PROBE: f"its probe only opens a port; if it serves HTTP, add {_HOLD} with a path that needs the secret, "
+    "and otherwise an `exec` readiness probe that does",
 }
 """The cause and the remedy of each gap. Those of NOT_REPLACED come with the workload."""
 
@@ -194,7 +197,7 @@ def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -
         is_foreign = _is_foreign(witness, namespace)
         if text := _describe_gap(witness, is_foreign, workload_tries=witness.workload in trying):
             gaps.append((_FOREIGN if is_foreign else witness.workload, text))
-    for consumer, text in _slow_probes.gaps(consumers):
+    for consumer, text in (*_slow_probes.gaps(consumers), *_holds.gaps(rollout, consumers)):
         witness = _listed_witness(consumer)
         if witness.proof.tries:  # any other has its warning
             gaps.append((_FOREIGN if _is_foreign(witness, namespace) else witness.workload, text))

@@ -7,7 +7,7 @@ from typing import Final
 
 from node.model.answers import HIDDEN
 from node.model.answers_consumers import Consumer, Consumers
-from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod
+from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod, NotHeld
 from statefulset.rollouts.evidence import grouped
 
 _EXPLANATIONS: Final[dict[str, str]] = {
@@ -38,6 +38,12 @@ def with_first_pod(consumers: Consumers) -> set[str]:
     return {_name(pod) for pod in _restarted(consumers) if not pod.no_first_pod}
 
 
+def holding(consumers: Consumers) -> set[str]:
+    """Return those of them that go before all other pods, because they have `hold=yes`."""
+    held = (pod for pod in _restarted(consumers) if pod.holds and pod.not_held != NotHeld.LEVEL)
+    return {_name(pod) for pod in held if not pod.no_first_pod and not pod.unnamed}
+
+
 def describe(consumers: Consumers, namespace: str = "") -> list[str]:
     """Return one sentence for each reason, with its workloads. With `namespace`, those of others are not named."""
     sentences = []
@@ -47,6 +53,8 @@ def describe(consumers: Consumers, namespace: str = "") -> list[str]:
             why = _EXPLANATIONS.get(pod.no_first_pod, pod.no_first_pod)
             if pod.needs_min_ready and pod.no_first_pod != NoFirstPod.TOO_FEW_READY:
                 why += ", or set `minReadySeconds: 90` to keep an old pod while a new one is observed"
+                if pod.has_probe and not pod.holds:
+                    why += "; if it serves HTTP, `raftsafe.io/verify` with `hold=yes` lets one new pod go first"
             subject = "a workload in another namespace" if is_foreign else _name(pod)
             sentences.append((subject, f"cannot try the value in one pod first, so a change restarts all pods: {why}"))
     return grouped(sentences)

@@ -13,12 +13,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from node.model import rolling_update
 from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from node.model.answers import Standing
 from node.model.answers_consumers import Consumer, Consumers
-from node.model.evidence import JOB_KINDS, Gap
-from node.model.pods import has_probe, probes_only_port
+from node.model.evidence import JOB_KINDS, Gap, NotHeld
+from node.model.pods import has_probe, holds, probes_only_port
 from node.model.renamed import accept_keywords
 from node.model.workloads import not_replaced
 from statefulset.client import canaries
@@ -90,6 +92,10 @@ def advise(rollout: Rollout, cluster: ClusterView, consumers: Consumers | None =
         consumers = Consumers(
             consumers=tuple(_consumers_in(cluster, rollout)), error=consumers.error if consumers else ""
         )
+    else:
+        consumers = replace(
+            consumers, consumers=tuple(_with_ignored_hold(each, cluster) for each in consumers.consumers)
+        )
     witnesses = evidence.witnesses(rollout, consumers)
     restarted = {witness.workload for witness in witnesses if witness.facts.pinned and witness.proof.tries}
     warnings = [
@@ -102,6 +108,14 @@ def advise(rollout: Rollout, cluster: ClusterView, consumers: Consumers | None =
     wave_pods = sum(1 for witness in witnesses if not witness.facts.pinned and witness.is_running)
     notes = [canaries.describe_later_start(rollout.canary), *(f"warning: {warning}" for warning in warnings)]
     return Advice(list(filter(None, notes)), wave_pods, len(restarted))
+
+
+def _with_ignored_hold(consumer: Consumer, cluster: ClusterView) -> Consumer:
+    """Add the `hold=yes` that the user sees in a pod, and that a node before 0.10.0 does not report."""
+    details = cluster.pods.get(f"{consumer.namespace}/{consumer.pod}")
+    if consumer.holds or not consumer.verifies or details is None or not holds(details.pod, ""):
+        return consumer
+    return replace(consumer, holds=True, not_held=NotHeld.LEVEL)
 
 
 def _describe_outage(rollout: Rollout, consumers: Consumers) -> list[str]:

@@ -43,6 +43,7 @@ APPLY_TIMEOUT_SECONDS: Final = 30.0
 """How long those about all secrets of a file may."""
 RESTART_PLAN: Final = "one workload is restarted to try it"
 _FIRST_POD_PLAN: Final = "one pod is replaced to try it"
+_HOLD_PLAN: Final = "one new pod must pass verify with it before any other pod gets it"
 _PAUSED_PLAN: Final = "one pod of each workload at most gets it, and then the canary is paused"
 MAX_NAMES_SHOWN: Final = 5
 """The number of secrets that one message names."""
@@ -157,6 +158,8 @@ def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | 
     listed = known or consumers.result_by(deadline, Consumers(error=why))
     advice = canary_advice.advise(rollout, cluster, listed)
     plan = _describe_plan(advice, rollout, len(whole_restarts.with_first_pod(listed)))
+    if whole_restarts.holding(listed) and not rollout.is_paused and not any(map(canaries.is_in_wave, rollout.counted)):
+        plan = _HOLD_PLAN
     return _Notes(plan, advice.warnings, is_paused=rollout.is_paused)
 
 

@@ -94,6 +94,7 @@ class CanaryStory:
             self._stages = stages
         elif not self._stages and _is_choosing_first_pod(rollout, rollout.canary):
             lines.append(_Line("choosing", "waiting for a pod that can go first, which usually takes up to 20 s"))
+        lines += _held_pods(rollout)
         lines += (_Line(text, text) for text in _describe_holdups(rollout))
         news = [line for line in lines if line.event not in self._told]
         if not news and now >= self._quiet_until and summary not in self._told:
@@ -138,11 +139,18 @@ class CanaryStory:
             return {}
         if canary.restarting:
             return {"restart": _restart(rollout, canary)}
-        if canary.first_pods:
-            return {first.workload: _first_pod(rollout, canary, first) for first in canary.first_pods}
+        stages: dict[Hashable, _Stage] = {
+            first.workload: _first_pod(rollout, canary, first) for first in canary.first_pods
+        }
+        # The waves come before the first pods, except that they run while a pod that was held is observed.
+        is_only_held_pod = len(stages) == 1 and any(pod.verified for pod in rollout.counted)
+        if stages and not is_only_held_pod:
+            return stages
         earlier = self._earlier.union(*(each.pods for key, each in self._stages.items() if key != canary.wave))
         wave = _wave(rollout, canary, earlier)
-        return {canary.wave: wave} if wave.lines else {}
+        if wave.lines:
+            stages[canary.wave] = wave
+        return stages
 
 
 def describe_undo(version: int, *, is_deleted: bool) -> str:
@@ -164,6 +172,14 @@ def describe_pause(rollout: Rollout) -> str:
     if not pods:
         return f"no pod has version {version}"
     return f"version {version} is only in {pods}"
+
+
+def _held_pods(rollout: Rollout) -> Iterator[_Line]:
+    """Name a held pod for each answer of `verify`. In a restart, every new pod is held for a moment."""
+    held = (pod for pod in rollout.counted if pod.connected and pod.held_version == rollout.version)
+    for answer, pod in {pod.held: pod for pod in held}.items():
+        subject = _name_pods([full_name(pod)], "is", "are")
+        yield _Line(("held", answer), f"{subject} held, and not Ready until verify passes: {answer}")
 
 
 def _describe_holdups(rollout: Rollout) -> list[str]:
@@ -194,7 +210,7 @@ def _wave(rollout: Rollout, canary: Canary, earlier: set[str]) -> _Stage:
     text = f"{stage.label}: {subject} it, and must stay healthy for at least {MIN_WAVE_SECONDS:g} s"
     stage.lines.append(_Line((canary.wave, canary.pod), text, MIN_WAVE_SECONDS))
     seconds = max((workload.seconds for workload in rollout.waiting), default=0)
-    if seconds > MIN_WAVE_SECONDS and all(pod.well for pod in members):
+    if seconds > MIN_WAVE_SECONDS and not canary.first_pods and all(pod.well for pod in members):
         text = f"{stage.label}: watching for failed probes and crashes for {_about(seconds)}"
         stage.lines.append(_Line((canary.wave, canary.pod, "observed"), text, seconds))
     return stage

@@ -28,11 +28,15 @@ def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
     why = reasons.ROLLOUT.get(pod.reason, pod.reason) or _describe_canary_health(pod)
     started = _describe_startup_version(pod, progress.tried)
     why = "; ".join(filter(None, (why, started, _describe_failed_check(pod))))
+    if pod.held:
+        why = _with_hold(why, pod)
     if obstacle := progress.not_restarted.get(f"{pod.namespace}/{pod.pod}"):
         why += f"; its restart is not waited for: {obstacle}"
     if kubernetes_node := progress.stranded_on(pod):
         why = f"its Kubernetes node {kubernetes_node} is NotReady"
     detail = "" if _may_use_old_version(pod) and pod.is_restart_due else pod.detail
+    if pod.held and not pod.reason:
+        detail = ""  # it could only repeat the answer of `verify`
     return (
         f"{pod.namespace}/{pod.pod}",
         pod.serviceaccount,
@@ -40,6 +44,14 @@ def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
         "-" if pod.version is None else str(pod.version),
         ": ".join(filter(None, (why, detail))) + ("" if pod.counts else " (not waited for)"),
     )
+
+
+def _with_hold(why: str, pod: Standing) -> str:
+    """Add that `hold=yes` keeps the pod unready, and the answer of `verify` unless the row has it already."""
+    hold = "held, and so not Ready" if pod.held_version else "held for another secret, and so not Ready"
+    if pod.held not in why:
+        hold += f": {pod.held}"
+    return f"{why}; {hold}" if why else hold
 
 
 def _may_use_old_version(pod: Standing) -> bool:
@@ -92,6 +104,7 @@ def _needs_row(pod: Standing, is_canary_running: bool) -> bool:
     return bool(
         pod.reason
         or pod.detail
+        or pod.held
         or _describe_canary_health(pod)
         or _describe_startup_version(pod, is_canary_running)
         or _describe_failed_check(pod)

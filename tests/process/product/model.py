@@ -95,6 +95,11 @@ def delivered(secret, pod, now):
     return (secret.released or due[0]) if due and reaches(secret.grants, pod) and is_open(due[1], now) else None
 
 
+def is_held_at_start(secret):
+    """Whether a new pod with `hold=yes` waits for its check. The second wave admits it by chance, and is left out."""
+    return bool(secret.trial) and secret.trial.wave == 3
+
+
 def withdraws(secret, pod, now):
     """Whether `pod` loses the file that it has kept from a lost store, now that the new store has this secret."""
     settled = secret.settled()

@@ -16,7 +16,7 @@ from node.store import records, store
 from . import limits
 
 gate = Path(sys.argv.pop(1))
-decide = progress.CanaryProgress.decide
+decide = progress.CanaryProgress.next_step
 
 
 def decide_when_allowed(self, record, *observed):
@@ -38,7 +38,7 @@ def room_of(self, namespace, named, size, *more):
 
 
 make_room, VolumeBudget.__init__ = VolumeBudget.__init__, room_of
-progress.CanaryProgress.decide = decide_when_allowed
+progress.CanaryProgress.next_step = decide_when_allowed
 advance, rotations.RotationDriver._advance = rotations.RotationDriver._advance, advance_when_allowed
 rotations.PASS_INTERVAL_SECONDS = rotations.RETRY_REFUSED_SECONDS = 0.05
 progress.MIN_WAVE_SECONDS = driver.FIRST_REPORT_DELAY_SECONDS = driver.SLEEP_PER_WORK_SECOND = 0.0

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from typing import NamedTuple
 
 from . import checks
-from .generated import Generating
+from .holding import Holding
 from .steps import SLOW
 from .world import KmsWorld, Violation, World
 
@@ -32,7 +32,7 @@ def play(steps, vault=None):
         stack.enter_context(world)
         stack.enter_context(spare)
         spare.typed = world.typed
-        operations = Generating(world, spare)
+        operations = Holding(world, spare)
         for number, step in enumerate(steps, start=1):
             try:
                 getattr(operations, "window_step" if step.what == "window" else step.what)(step.name, **step.options)

@@ -17,7 +17,7 @@ QUICK = {
     "undelete": 3, "purge": 3, "grant": 5, "revoke": 3, "backup": 4, "restore": 7, "quota": 4, "promote": 4,
     "pause": 6, "resume": 4,
 }  # fmt: skip
-SLOW = ("rotate", "recover", "disaster", "kill", "expire", "replace", "flip", "generated")
+SLOW = ("rotate", "recover", "disaster", "kill", "expire", "replace", "flip", "generated", "hold")
 """They take seconds, so each comes once in a round."""
 ROUND = 120
 

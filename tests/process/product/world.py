@@ -110,8 +110,8 @@ class World(DevCluster):
 
     def files(self):
         """Pod -> secret -> fields. Each value begins with the name of its secret."""
-        require(not _held(self.crowded.mount), "room", "a pod got a secret for which it has no room")
-        return {f"demo/{name}": _held(pod.mount) for name, pod in self.workloads.items()}
+        require(not files_in(self.crowded.mount), "room", "a pod got a secret for which it has no room")
+        return {f"demo/{name}": files_in(pod.mount) for name, pod in self.workloads.items()}
 
     def wait_connected(self):
         def connected():
@@ -182,7 +182,7 @@ class KmsWorld(KmsCluster, World):
         super().restart(*names)
 
 
-def _held(mount):
+def files_in(mount):
     while True:
         folder, found = (mount / "..data").resolve(), {}
         try:

@@ -32,7 +32,7 @@ async def shared(api, monkeypatch):
     await api.put("payments/db", b"two", canary=True)
     await admit(api, 1, pod="bank/vault-0")
     await api.call("POST", f"{PATH}/undo", {"why": "bank/vault-0: GET /ledger: refused"})
-    report = Report(notify="GET /ledger: refused", unwell="no ledger", told=99)
+    report = Report(notify="GET /ledger: refused", unwell="no ledger", held="no ledger", told=99)
     theirs = {"namespace": "bank", "serviceaccount": "teller", "report": report, "at_ms": 1}
     node.sidecars.add("api-0", {"payments/db": 3})
     node.sidecars.add("vault-0", {"payments/db": 3}, **theirs)

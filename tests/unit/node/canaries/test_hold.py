@@ -160,6 +160,18 @@ def test_nothing_in_the_middle_undoes_a_right_value(replicas: int, event: str, s
     team.assert_reached_all()
 
 
+def test_an_only_pod_that_is_replaced_after_verify_waits_for_the_last_step() -> None:
+    team = Team(1)
+    team.shop.begin()
+    team.shop.run(20)
+    restarted_at = team.web.restarted_at
+    team.web.deploy()
+    team.shop.run(10)
+    assert team.web.restarted_at == restarted_at
+    team.assert_reached_all()
+    assert team.seconds < 300
+
+
 @pytest.mark.parametrize("obstacle", ["permission", "budget", "budget for now"])
 def test_a_workload_that_allows_no_eviction_still_goes_first(obstacle: str) -> None:
     team = Team(answer=REJECTED)

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from node.canaries.consumers import ConsumerFinder
+from node.model.levels import Level
 from sidecar.wire.messages import Report
 
 NAME = "payments/db"
@@ -20,6 +21,7 @@ class Kubernetes:
     def __init__(self, node):
         self.node, self.lists, self.spec = node, defaultdict(list), {"replicas": 2}
         self.status, self.permits_restarts, self.permits_evictions = 200, True, True
+        self.level = Level.FIRST_PODS
 
     async def request(self, method, path, most):
         items = self.lists.get(path.partition("?")[0].rpartition("/")[2])
@@ -71,7 +73,7 @@ class Kubernetes:
 @pytest.fixture
 def kubernetes(server, safe):
     api = Kubernetes(server.node)
-    finder = ConsumerFinder(api, "", SimpleNamespace(now=lambda: 0.0))
+    finder = ConsumerFinder(api, "", SimpleNamespace(now=lambda: 0.0), lambda: api.level)
     vars(server.node.services)["find_consumers"] = finder.find
     assert safe("put", NAME, "--for", "*/api", stdin=b"one").code == 0
     return api

@@ -227,3 +227,19 @@ def test_only_a_long_wait_for_a_pod_is_explained(wait):
 
 def test_json_has_no_outcome(wait):
     assert wait([dataclasses.replace(EVERYWHERE, passed_version=2)], "--wait", "--json")[1][-1] == "}"
+
+
+def test_a_held_pod_is_named_with_its_answer(wait):
+    answer = "GET http://127.0.0.1:8080/checkout: the answer was 500"
+    poll = first_pod([*KEPT, replace(new("web-d"), held=answer, held_version=2)], "starting")
+    _, story = wait([poll, poll, EVERYWHERE])
+    assert story.count(f"shop/web-d is held, and not Ready until verify passes: {answer}") == 1
+    _, status = wait([poll], "--timeout", "1")
+    (row,) = (line for line in status if line.startswith("shop/web-d"))
+    assert row.endswith(f"started in the canary; held, and so not Ready: {answer}")
+
+
+def test_a_wave_is_told_while_a_verified_pod_is_observed(wait):
+    pods = [replace(new("web-d"), verified=True), pod("cache-0", 2, in_canary=True)]
+    _, story = wait([first_pod(pods, "observed", 80), EVERYWHERE])
+    assert "wave 1 of 1: shop/cache-0 gets it, and must stay healthy for at least 5 s" in story

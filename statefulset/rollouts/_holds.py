@@ -1,0 +1,41 @@
+"""Names the workloads in which `hold=yes` cannot keep requests away from a wrong value. Does no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from node.model.answers import Standing
+from node.model.answers_consumers import Consumer, Consumers
+from node.model.evidence import JOB_KINDS, NotHeld
+from node.model.levels import Level
+from statefulset.client.merge import Rollout, full_name
+
+_EXPLANATIONS: Final[dict[str, str]] = {
+    NotHeld.LEVEL: f"a hold needs storage level {Level.AUTHORS:d}; `safe status` shows when the level rises",
+    NotHeld.NO_OLD_POD: "its update stops all its pods before a new one is Ready; use a rolling update that keeps "
+    "an old pod, which in a StatefulSet needs two replicas",
+}
+_RELOADS: Final = "its running pods reload the value, and only a new pod is held; use `raftsafe.io/notify: restart`"
+_OLD_SIDECAR: Final = "its sidecar is older than 0.10.0; upgrade the sidecar's image, and run `kubectl rollout restart`"
+
+
+def gaps(rollout: Rollout, consumers: Consumers) -> Iterator[tuple[Consumer, str]]:
+    """Yield each such pod, with a sentence about its workload that lacks its subject."""
+    connected = {full_name(pod): pod for pod in rollout.pods if pod.connected}
+    for pod in consumers.consumers:
+        if not pod.holds or pod.leaving or pod.kind in JOB_KINDS:
+            continue
+        why = _why_not_held(pod, connected.get(f"{pod.namespace}/{pod.pod}"))
+        if why:
+            yield pod, f"can fail requests despite `hold=yes`: {why}"
+
+
+def _why_not_held(pod: Consumer, reported: Standing | None) -> str:
+    if not pod.pinned:
+        return _RELOADS
+    if pod.not_held:
+        return _EXPLANATIONS.get(pod.not_held, pod.not_held)
+    if reported is not None and not reported.holds:
+        return _OLD_SIDECAR
+    return ""

@@ -1,0 +1,84 @@
+"""What a write with a canary says about workloads with `hold=yes`."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from node.model.answers_consumers import Consumer, Consumers
+from node.model.levels import Level
+from statefulset.cli.advice.canary_advice import ClusterView, PodDetails, advise
+from statefulset.client.merge import Rollout
+
+from ..node_view import NAME, kubernetes
+
+__all__ = ["kubernetes"]  # fixtures
+
+pytestmark = pytest.mark.slow
+
+PLAN = "one new pod must pass verify with it before any other pod gets it"
+RECREATE = {"strategy": {"type": "Recreate"}}
+
+
+def add_web(kubernetes, replicas=1, kind="Deployment", notify="restart", holds=True, level=Level.AUTHORS, **spec):
+    kubernetes.level = level
+    kubernetes.spec = {"replicas": replicas, **spec}
+    for _ in range(replicas):
+        kubernetes.add(notify=notify, verify=True, holds=holds)
+        pod = kubernetes.lists["pods"][-1]
+        pod["spec"]["initContainers"][0]["env"].append({"name": "SAFE_HOLD", "value": "true"})
+        if kind == "Deployment":
+            pod["metadata"]["labels"] = {"pod-template-hash": "5d8f"}
+            pod["metadata"]["ownerReferences"][0].update(kind="ReplicaSet", name="web-5d8f")
+
+
+@pytest.mark.parametrize("web", [{}, {"replicas": 3}, {"replicas": 2, "kind": "StatefulSet"}])
+def test_a_workload_that_can_be_held_gets_only_the_plan(safe, kubernetes, web):
+    add_web(kubernetes, **web)
+    said = safe("put", NAME, "--canary", stdin=b"two").error
+    assert said.splitlines() == [f"{PLAN}; follow it: safe rollout status {NAME} --wait"]
+
+
+@pytest.mark.parametrize("command", ["put", "apply"])
+@pytest.mark.parametrize(
+    ("web", "why"),
+    [
+        (RECREATE, "its update stops all its pods"),
+        (RECREATE | {"replicas": 3}, "its update stops all its pods"),
+        ({"kind": "StatefulSet"}, "its update stops all its pods"),
+        ({"notify": "signal"}, "its running pods reload the value"),
+        ({"holds": False}, "its sidecar is older than 0.10.0"),
+        ({"level": Level.PAUSES}, "a hold needs storage level 15"),
+    ],
+)
+def test_what_cannot_be_held_is_named(safe, kubernetes, command, web, why):
+    add_web(kubernetes, **web)
+    if command == "put":
+        done = safe("put", NAME, "--canary", stdin=b"two")
+    else:
+        declared = {"secrets": {NAME: {"value": "two", "canary": True}}}
+        done = safe("apply", "-f", "-", stdin=json.dumps(declared).encode())
+    assert done.code == 0
+    assert f"payments/web can fail requests despite `hold=yes`: {why}" in done.error
+
+
+def test_a_node_that_does_not_know_the_option_is_named(kubernetes):
+    add_web(kubernetes)
+    cluster = ClusterView({"payments/web-0": PodDetails(kubernetes.lists["pods"][0], ("Deployment", "web"), None)})
+    listed = Consumer(
+        namespace="payments",
+        pod="web-0",
+        kind="Deployment",
+        workload="web",
+        notify_kind="restart",
+        verifies=True,
+        pinned=True,
+    )
+    advice = advise(Rollout(NAME, 2, [], []), cluster, Consumers(consumers=(listed,)))
+    assert "a hold needs storage level 15" in "\n".join(advice.warnings)
+
+
+def test_a_workload_without_a_check_is_advised_to_hold(safe, kubernetes):
+    kubernetes.add(notify="restart", probe=False)
+    assert "/PATH hold=yes`" in safe("put", NAME, "--canary", stdin=b"two").error
