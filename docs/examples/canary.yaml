@@ -22,6 +22,7 @@ spec:
         raftsafe.io/inject: "true"
         raftsafe.io/replace-secrets: payments
         raftsafe.io/notify: restart
+        raftsafe.io/verify: http GET http://127.0.0.1:8080/checkout within=5 hold=yes
     spec:
       serviceAccountName: web
       terminationGracePeriodSeconds: 1

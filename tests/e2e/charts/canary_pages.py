@@ -92,27 +92,29 @@ class Reader:
             get(pod["status"]["podIP"], PORT, "/checkout", timeout_seconds=self.namespace.patience_seconds)
         return pods
 
-    def try_wrong_key(self, put: Step, check: Step) -> None:
-        """One pod starts with the key, which only the check notices. Two old pods stay Ready throughout."""
+    def try_wrong_key(self, put: Step, status: Step) -> None:
+        """One pod starts with the key, and never becomes Ready. Two old pods stay Ready throughout."""
         before, seen = self.pods(), set[str]()
         always_ready = set(before)
+        ever_ready = set[str]()
 
         def look() -> None:
             pods = self.pods()
             seen.update(pods)
+            ever_ready.update(name for name, pod in pods.items() if is_ready(pod))
             always_ready.intersection_update(name for name, pod in pods.items() if is_ready(pod))
 
         with repeating(look, 1):
             self.type(put)
-            printed = self.type(check)
-            (first,) = re.findall(r"^checking \S+/(\S+)", printed, re.MULTILINE)
+            printed = self.type(status)
+            (first,) = set(re.findall(r"was undone: [\w-]+/([\w-]+): ", printed))
             self.namespace.wait("the pod with the wrong key is gone", lambda: first not in self.pods(), pause=1)
             after = self.wait_for_replicas()
         require(len(always_ready) == REPLICAS - 1, f"of the old pods, these stayed Ready: {always_ready}")
         removed = seen - before.keys() - after.keys()
         require(removed == {first}, f"these new pods were removed again: {removed}")
-        require(f"undone: {self.namespace.name}/{first}: " in printed, f"the undo does not name {first}")
-        require("failed the check" in printed, "something other than the check has undone the key")
+        require(first not in ever_ready, f"{first} was Ready with the wrong key")
+        require("the answer was 500; the pod was held" in printed, "something other than the check has undone the key")
 
     def _renamed(self, text: str) -> str:
         return re.sub(r"\bexample\b", self.namespace.name, text)
@@ -133,13 +135,14 @@ def readme(namespace: Namespace) -> None:
 def canary_guide(namespace: Namespace) -> None:
     """A wrong key reaches one pod, and a right one all, after which the old one can be revoked."""
     require((host.ROOT / CHECK).read_text("utf-8").splitlines()[-1] in GUIDE.read_text("utf-8"), "the check differs")
-    wrong, undone, right, resumed, passed, history = steps(GUIDE)
+    wrong, undone, right, passed, history, paused, resumed = steps(GUIDE)
     with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
         reader = Reader(namespace, Path(folder))
         reader.deploy(GUIDE)
         reader.try_wrong_key(wrong, undone)
         reader.type(right)
-        reader.type(resumed)
         reader.type(passed)
         reader.wait_for_replicas()
         namespace.wait("the old key can be revoked", lambda: reader.type(history), pause=5)
+        reader.type(paused)
+        reader.type(resumed)
