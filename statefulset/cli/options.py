@@ -115,17 +115,21 @@ _namespace_option = click.option(
     callback=_record_namespace,
 )
 secret_argument = combine(click.argument("name", type=arguments.SECRET, metavar="NAMESPACE/NAME"), _namespace_option)
-secrets_argument = combine(
-    click.argument(
+
+
+def _secret_names(metavar: str, *, required: bool) -> Any:
+    return click.argument(
         "names",
         type=arguments.SECRET,
         nargs=-1,
-        required=True,
-        metavar="NAMESPACE/NAME...",
+        required=required,
+        metavar=metavar,
         callback=lambda _ctx, _param, names: tuple(dict.fromkeys(names or ())),
-    ),
-    _namespace_option,
-)
+    )
+
+
+secrets_argument = combine(_secret_names("NAMESPACE/NAME...", required=True), _namespace_option)
+optional_secrets_argument = combine(_secret_names("[NAMESPACE/NAME...]", required=False), _namespace_option)
 json_and_timeout = combine(json_option, timeout_option)
 name_json_and_timeout = combine(printing.name_option, json_and_timeout)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 from pathlib import Path
 
@@ -10,9 +11,11 @@ import click
 
 from statefulset import DOCS, output
 from statefulset.cli import arguments, options, parsing
+from statefulset.cli.moves import _own_file
+from statefulset.cli.moves._cluster import Cluster
 from statefulset.cli.moves._programs import Helm
 from statefulset.cli.moves._secrets import Copies
-from statefulset.cli.moves._steps import Move
+from statefulset.cli.moves._steps import Move, list_secrets
 from statefulset.cli.moves._values_file import ValuesFile
 from statefulset.client.errors import ClientError, usage
 from statefulset.client.http import Client
@@ -32,7 +35,7 @@ class _WithHelmCommand(parsing.Command):
 
 
 @click.command(cls=_WithHelmCommand)
-@options.secrets_argument
+@options.optional_secrets_argument
 @click.option("--back", is_flag=True, help="Return to the Kubernetes Secret, with the store's current values.")
 @click.option("-f", "--file", type=arguments.OUTPUT, default="raftsafe.yaml", help="The values file to write.")
 @click.option("--entrypoint", "stated", multiple=True, metavar="IMAGE=COMMAND", help="What an image runs. Repeatable.")
@@ -47,13 +50,18 @@ def move(names: tuple[str, ...], back: bool, file: Path, stated: tuple[str, ...]
     It imports and grants each Secret, reads entrypoints with crane, skopeo or docker, writes the pods' annotations to
     raftsafe.yaml, and checks the upgrade as `safe doctor -f` does. It runs your Helm command only as a dry run, and
     never deletes a Secret or replaces a stored value. Repeat both commands for each upgrade.
+
+    A repeated run says whether the Secret can be deleted. Without a name, it lists the Secrets that the release reads.
+    If the file belongs to another release, this one gets raftsafe.NAMESPACE.RELEASE.yaml.
     """
     helm_words = click.get_current_context().meta["helm"]
     if not helm_words:
         hint = f"see `safe move --help`; to rename a secret, see {DOCS}/moving.md#rename-a-secret"
         raise usage("this command moves a Helm release to the store, and needs its `helm upgrade` after --", hint)
+    if back and not names:
+        raise usage("--back needs the name of a Secret", "omit --back to list those that the release reads")
     entrypoints = dict(map(_parse_entrypoint, stated))
-    values_file = ValuesFile(file)
+    requested_file = ValuesFile(file)
 
     target = find_target(os.environ, os.getuid(), options.cluster())
     if isinstance(target.store, ClientError):
@@ -61,15 +69,29 @@ def move(names: tuple[str, ...], back: bool, file: Path, stated: tuple[str, ...]
     if target.user is None:
         raise usage("this command reads the release's Secret and workloads", target.why_no_api_access())
 
-    helm = Helm(helm_words, values_file, target.user.context, names_context=bool(target.cluster.context))
+    names_context = bool(target.cluster.context)
+    helm_with = functools.partial(Helm, helm_words, context=target.user.context, names_context=names_context)
+    helm = helm_with(requested_file)
+    cluster = Cluster(target)
     with Client(target.store, timeout) as client:
-        secrets = [Copies(name, client, target.user.api) for name in names]
-        steps = Move(secrets, helm, values_file, target, timeout)
+        secrets = [Copies(name, client, cluster.api) for name in names]
+        output.note("rendering the release")
+        release = helm.identify()
+        if not names:
+            list_secrets(release, cluster)
+            return
+
+        has_moved = bool(cluster.moved_secrets(release))
+        is_imported = any(secret.stored for secret in secrets)
+        own_file = _own_file.choose(requested_file, release, has_moved=has_moved, is_imported=is_imported)
+        if own_file is not requested_file:
+            helm = helm_with(own_file)
+
+        steps = Move(secrets, helm, own_file, cluster, timeout)
         if back:
-            result = steps.back()
+            steps.back()
         else:
-            result = steps.forward(entrypoints)
-    output.say(f"next: {helm.next_step(result)}")
+            steps.forward(entrypoints)
 
 
 def _parse_entrypoint(text: str) -> tuple[str, entrypoint.Entrypoint]:

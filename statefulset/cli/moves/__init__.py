@@ -5,8 +5,12 @@ Charts differ in where they take their pods' annotations. A *setting* is such a 
 
 These act:
 _steps.py         the steps of a move and of a move back, in order; start here
+_own_file.py      chooses the release's values file
+_cluster.py       reads the live workloads
 _secrets.py       copies values between Kubernetes and the store
-_programs.py      runs Helm, and the programs that read images
+_programs.py      runs Helm, and finds the images' entrypoints
+_registry.py      runs the programs that read an image
+_local_chart.py   reads a chart's templates from disk
 _values_file.py   edits the file of Helm values
 
 These decide:
@@ -15,6 +19,8 @@ _settings.py      which settings the chart has, and which of them to use
 _entrypoints.py   the annotation that says what the images run
 _side_effects.py  what else the blocks would change in the release
 _helm_command.py  whether the user's Helm command can be used, and how to print it
+_helm_errors.py   which parts of Helm's errors can be shown
+_deletion.py      whether a moved Secret can be deleted
 
 These describe:
 _request.py       what the user wants to move

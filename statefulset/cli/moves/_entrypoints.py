@@ -10,6 +10,7 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from node.model import shell
 from statefulset.cli.moves._request import Request, without_namespace
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.injector import entrypoint, pods
@@ -31,23 +32,23 @@ class _Annotation:
     def __init__(self, text: str) -> None:
         self._text = text
         try:
-            self._by_container = entrypoint.parse(text)
+            self.by_container = entrypoint.parse(text)
         except ValueError:
-            self._by_container = {}
-        self.is_handwritten = text != _format(self._by_container)
+            self.by_container = {}
+        self.is_handwritten = text != _format(self.by_container)
         """Any form but exactly ours shows that the user has written or edited it."""
 
     def entrypoint_of(self, container: str) -> Entrypoint | None:
-        return self._by_container.get(container) or self._by_container.get(ANY_CONTAINER)
+        return self.by_container.get(container) or self.by_container.get(ANY_CONTAINER)
 
     def text_with(self, updates: Mapping[str, Entrypoint]) -> str:
         """Return the text with these containers' entrypoints. The user's wording stays, if appending is enough."""
         if not updates:
             return self._text
-        can_append = bool(self._by_container) and updates.keys().isdisjoint(self._by_container)
+        can_append = bool(self.by_container) and updates.keys().isdisjoint(self.by_container)
         if self.is_handwritten and can_append:
             return f"{self._text}; {_format(updates)}"
-        return _format({**self._by_container, **updates})
+        return _format({**self.by_container, **updates})
 
 
 def decide(current_text: str, workloads: Sequence[Workload], request: Request) -> Decision:
@@ -70,6 +71,20 @@ def decide(current_text: str, workloads: Sequence[Workload], request: Request) -
             titles = ", ".join(workload.source.title for workload in workloads)
             problems.append(f"{titles} share their annotations, but not the entrypoint of container {container}")
     return Decision(current.text_with(updates), problems, unknown_images)
+
+
+def as_plain_commands(annotation: str, workloads: Sequence[Workload]) -> str:
+    """Return the annotation without JSON, such as `web=/run.sh serve`."""
+    containers = [each for workload in workloads for each in pods.containers(workload.source.template)]
+    with_args = {container["name"] for container in containers if container.get("args")}
+    entries = []
+    for container, found in _Annotation(annotation).by_container.items():
+        words = found.command
+        if container not in with_args:  # a container's `args` replace the image's Cmd
+            words += found.default_args
+        prefix = "" if container == ANY_CONTAINER else f"{container}="
+        entries.append(prefix + shell.quoted(*words))
+    return "; ".join(entries)
 
 
 def images_by_container(workloads: Sequence[Workload], request: Request) -> dict[str, set[str]]:

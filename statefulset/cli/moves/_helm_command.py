@@ -25,7 +25,8 @@ _PIPE: Final = re.compile(
 )
 _CREDENTIAL: Final = re.compile(
     r"""
-    (pass|token|key|(?<!existing)secret|dsn)\w*=    # as in --set db.password=; `existingSecret` takes only a name
+    (pass|token|key|secret|dsn)\w*=                 # as in a URL's query
+    | ^--set                                        # any value can be a password
     | ^--(password|kube-token)                      # Helm's own logins
     | ://[^/]*@                                     # a login in a URL
     """,
@@ -73,6 +74,15 @@ def without_values_file(words: Sequence[str], path: Path) -> list[str]:
     return [word for position, word in enumerate(words) if position not in dropped]
 
 
+def without_dry_run(words: Sequence[str]) -> list[str]:
+    """Helm accepts --hide-secret only in a dry run."""
+    return [word for word in words if word.partition("=")[0] not in ("--dry-run", "--hide-secret")]
+
+
+def _has_flag(words: Sequence[str], flag: str) -> bool:
+    return any(word.partition("=")[0] == flag for word in words)
+
+
 def has_values_option(words: Sequence[str]) -> bool:
     """Return whether the command gives values, or says what to do with those of the deployed release."""
     return any(word.startswith(_VALUES_OPTION_PREFIXES) for word in words)
@@ -81,13 +91,22 @@ def has_values_option(words: Sequence[str]) -> bool:
 def next_step(words: Sequence[str], path: Path, release: Release) -> str:
     """Return how the user deploys the values file."""
     file = shell.quoted(str(path))
-    if "--take-ownership" in words:
+    if "--take-ownership" in words or "--take-ownership=true" in words:
         # The objects belong to a tool such as Argo CD, and a real upgrade would take them from it.
         return f"commit {file}, and make it your deployment's last values file; do not run that Helm command"
-    if _may_hold_secret_value(words, release):
-        return f"run your Helm command with `-f {file} --wait` at its end"
-    wait = "" if "--wait" in words else " --wait"
-    return f"{shell.quoted(*words)} -f {file}{wait}"
+    ending = f"-f {file}"
+    if not _has_flag(words, "--wait"):
+        ending += " --wait"
+    if not _may_hold_secret_value(words, release):
+        return f"{shell.quoted(*without_dry_run(words))} {ending}"
+
+    context = _options(words).get("--kube-context")
+    if context:  # the user may have given it only to `safe`
+        ending = f"--kube-context {shell.quoted(context)} {ending}"
+    step = f"run your Helm command with `{ending}` at its end"
+    if _has_flag(words, "--dry-run"):
+        step += ", and without --dry-run"
+    return step
 
 
 def _may_hold_secret_value(words: Sequence[str], release: Release) -> bool:

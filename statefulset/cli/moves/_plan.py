@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -9,7 +10,7 @@ from typing import Any, Final
 from statefulset.cli.moves import _entrypoints, _settings, _side_effects
 from statefulset.cli.moves._release import Release, Render
 from statefulset.cli.moves._request import Request, without_namespace
-from statefulset.cli.moves._settings import Setting
+from statefulset.cli.moves._settings import Reach, Setting
 from statefulset.cli.moves._values_file import nested
 from statefulset.doctor.moves.prediction import REPLACE, Workload
 from statefulset.doctor.moves.startup import ENTRYPOINT
@@ -34,6 +35,8 @@ class Plan:
     problems: Sequence[str]
     unknown_images: set[str] = field(default_factory=set)
     """Those whose entrypoint is needed, and was neither read nor stated."""
+    is_rejected: bool = False
+    """Whether the chart fails with the blocks, or renders other objects."""
 
 
 def forward(release: Release, render: Render, request: Request) -> Plan:
@@ -57,16 +60,58 @@ def forward(release: Release, render: Render, request: Request) -> Plan:
 
     result = _render_with(blocks, release, render)
     if result is None:
-        problems.append(_describe_rejection(blocks))
-        return Plan(release, blocks, problems, unknown_images)
+        problems.append(_describe_quoting(blocks, reaches, release, render) or _describe_rejection(blocks))
+        return Plan(release, blocks, problems, unknown_images, is_rejected=True)
 
     problems += _side_effects.describe(release, result, render)
+    problems += _describe_unreached(result, reaches, request)
+    return Plan(result, blocks, problems, unknown_images)
+
+
+def _describe_unreached(result: Release, reaches: Mapping[Setting, Reach], request: Request) -> list[str]:
+    """Return a problem if any workload would still read one of the Secrets from Kubernetes."""
+    titles = []
     for workload in result.workloads:
         not_replaced = request.names_for(workload) - workload.replaced
         # Only `helm test` runs a test's pod, so it does not hold up the move.
         if not_replaced and not workload.source.is_test:
-            problems.append(f"no setting of the chart annotates the pods of {workload.source.title}")
-    return Plan(result, blocks, problems, unknown_images)
+            titles.append(workload.source.title)
+    if not titles:
+        return []
+
+    pods = f"the pods of {', '.join(titles)}"
+    overridden = describe_settings([setting for setting, reach in reaches.items() if reach.is_overridden])
+    if overridden:
+        cause = f"--set-json or --set replaces all of {overridden}, so the annotations do not reach {pods}"
+        return [f"{cause}; set {overridden} in a values file instead"]
+    subchart = min(result.unlisted_subcharts(), default=())
+    example = _as_line((*subchart, "COMPONENT", "podAnnotations"), {})
+    return [f"no setting was found that annotates {pods}; if there is one, add it to your values, as in `{example}`"]
+
+
+def _describe_quoting(
+    blocks: Mapping[Setting, Block], reaches: Mapping[Setting, Reach], release: Release, render: Render
+) -> str:
+    """Return a problem if the chart rejects only the entrypoints, as one does that writes `"{{ $value }}"`."""
+    without_entrypoints = {}
+    lines = []
+    for setting, block in blocks.items():
+        without_entrypoints[setting] = {key: text for key, text in block.items() if key != ENTRYPOINT}
+        if ENTRYPOINT in block:
+            plain = _entrypoints.as_plain_commands(block[ENTRYPOINT], reaches[setting].workloads)
+            lines.append(f"`{_as_line(setting, {ENTRYPOINT: plain})}`")
+    if not lines or _render_with(without_entrypoints, release, render) is None:
+        return ""
+    cause = "the chart does not escape the quotes in the entrypoint's annotation"
+    return f"{cause}; use `quote` in its template, or add {' and '.join(lines)} to your values"
+
+
+def _as_line(setting: Setting, block: Block) -> str:
+    """Return a line of YAML that sets a setting."""
+    text = json.dumps(block)
+    for key in reversed(setting[1:]):
+        text = f"{{{key}: {text}}}"
+    return f"{setting[0]}: {text}"
 
 
 def _current_annotations(release: Release, setting: Setting, workloads: Sequence[Workload]) -> dict[str, str]:
@@ -117,7 +162,7 @@ def back(release: Release, render: Render, names: Collection[str]) -> Plan:
 
     result = _render_with(blocks, release, render)
     if result is None:
-        return Plan(release, blocks, [_describe_rejection(blocks)])
+        return Plan(release, blocks, [_describe_rejection(blocks)], is_rejected=True)
 
     problems = _side_effects.describe(release, result, render)
     for workload in result.workloads:
@@ -150,6 +195,6 @@ def _describe_rejection(blocks: Mapping[Setting, Block]) -> str:
     return f"the chart fails or has other objects with {describe_settings(blocks)}"
 
 
-def describe_settings(blocks: Mapping[Setting, Block]) -> str:
+def describe_settings(settings: Collection[Setting]) -> str:
     """Return a text such as "podAnnotations, worker.podAnnotations"."""
-    return ", ".join(".".join(setting) for setting in blocks)
+    return ", ".join(".".join(setting) for setting in settings)

@@ -2,51 +2,28 @@
 
 from __future__ import annotations
 
-import json
+import functools
 import os
-import re
 import shutil
 import subprocess
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from statefulset import output
-from statefulset.cli.moves import _helm_command
+from statefulset.cli.moves import _helm_command, _helm_errors, _local_chart, _registry
 from statefulset.cli.moves._release import Release
 from statefulset.cli.moves._side_effects import is_our_annotation
 from statefulset.cli.moves._values_file import Values, ValuesFile, leaves
 from statefulset.client.errors import ClientError, usage
-from statefulset.doctor.moves.objects import dig
-from statefulset.injector import entrypoint
 from statefulset.injector.entrypoint import Entrypoint
 
-_DRY_RUN: Final = ("-f", "-", "-o", "json", "--dry-run=server")
-"""In this order, an option at the end of the user's command cannot take --dry-run for its value.
-
-Only with `server` does a chart's `lookup` read the cluster, as it does in the real upgrade.
-"""
-_ERRORS_WITHOUT_VALUES: Final = re.compile(
-    r'"[\w.-]+" has no deployed releases'
-    r"|[Kk]ubernetes cluster unreachable"
-    r'|(path "[^"]*"|repo \S+) not found'
-    r"|open \S+: no such file or directory"
-    r"|another operation \S+ is in progress"
-    r"|missing in charts/ directory"
-    r"|exists and cannot be imported into the current release"
-    r"|unknown flag: --[a-z-]+"
-)
-"""The parts of Helm's errors that are safe to print. The error of a template or a schema can quote any value."""
-_TAG_BEFORE_DIGEST: Final = re.compile(r":[\w.-]+(?=@)")
-_IMAGE_TIMEOUT_SECONDS: Final = 60
-_MAX_IMAGE_ERROR_CHARS: Final = 300
-
-
-@dataclass(frozen=True)
-class _DryRun:
-    release: Release | None
-    """None if Helm has failed."""
-    stderr: str = field(repr=False)
+_VALUES_FROM_STDIN: Final = "-f=-"
+"""It is one word, because the plugin helm-secrets takes the word after -f for the name of a file."""
+_NEEDED_VERSIONS: Final = {
+    "--take-ownership": "3.17",
+    "--reset-then-reuse-values": "3.14",
+    "--rollback-on-failure": "4",
+}
 
 
 class Helm:
@@ -57,24 +34,58 @@ class Helm:
         _helm_command.require_repeatable_upgrade(words)
         _helm_command.require_context(words, context, os.environ)
         self._file = file
+        self._last_error = ""
         # In Helm, the last values file wins. So ours is taken out here, and added at the end of each command.
         self._words = _helm_command.without_values_file(words, file.path)
         if names_context:
             self._words = _helm_command.with_context(self._words, context)
+
+    @functools.cached_property
+    def _with_file(self) -> Release | None:
+        return self.render({})
+
+    @functools.cached_property
+    def _without_file(self) -> Release | None:
+        return self._dry_run("")
+
+    def identify(self) -> Release:
+        """Render the release before its file is known. This one may be another release's, and make the chart fail."""
+        if _helm_command.has_values_option(self._words):
+            release = self._with_file or self._without_file
+        else:  # Helm reuses the deployed values only if it gets no others
+            release = self._without_file or self._with_file
+        if release is None:
+            raise self.failure()
+        return release
 
     def current(self) -> Release:
         """Render the release with the file as it is."""
         if self._would_drop_values():
             hint = "add your values files to the command, or --reset-then-reuse-values"
             raise usage(f"with only -f {self._file.path}, Helm would drop the release's other values", hint)
-        run = self._dry_run(self._file.text_with({}))
-        if run.release is None:
-            raise _helm_failure(run.stderr)
-        return run.release
+        if self._with_file is None:
+            raise self.failure()
+        return self._with_file
 
     def render(self, additions: Values) -> Release | None:
         """Render the release as if the file had these additions. Return None if Helm fails."""
-        return self._dry_run(self._file.text_with(additions)).release
+        return self._dry_run(self._file.text_with(additions))
+
+    def render_without_lookup(self, additions: Values) -> Release | None:
+        """Like render(), but the chart's `lookup` finds nothing."""
+        return self._dry_run(self._file.text_with(additions), "client")
+
+    def last_error(self) -> str:
+        """Return the error of the last rendering that has failed, without values."""
+        return _helm_errors.without_values(self._last_error, _local_chart.templates(self._words))
+
+    def failure(self) -> ClientError:
+        cause = self.last_error() or "it printed neither a release nor an error"
+        hint = "its error may quote a value; to see all of it, run your command with `--dry-run=server > /dev/null`"
+        for flag, version in _NEEDED_VERSIONS.items():
+            if flag in cause:
+                hint = f"{flag} needs Helm {version} or later"
+        return usage(f"Helm has failed: {cause}", hint)
 
     def next_step(self, release: Release) -> str:
         """Return how the user deploys the file."""
@@ -84,36 +95,33 @@ class Helm:
         """An upgrade without any values reuses the deployed ones. Once it is given our file, it reuses none."""
         if _helm_command.has_values_option(self._words):
             return False
-        without_file = self._dry_run("").release
-        if without_file is None:
+        if self._without_file is None:
             return False
-        dropped = leaves(without_file.values).keys() - leaves(self._file.values).keys()
+        dropped = leaves(self._without_file.values).keys() - leaves(self._file.values).keys()
         return any(not is_our_annotation(path) for path in dropped)
 
-    def _dry_run(self, values_text: str) -> _DryRun:
-        command = [*self._words, *_DRY_RUN]
+    def _dry_run(self, values_text: str, mode: str = "server") -> Release | None:
+        """Only with `server` does a chart's `lookup` read the cluster, as it does in the real upgrade."""
+        # If the user's last option lacks its value, it takes `-o`, and Helm rejects the rest.
+        ours = ["-o", "json", _VALUES_FROM_STDIN, f"--dry-run={mode}"]
+        command = [*_helm_command.without_dry_run(self._words), *ours]
         try:
             done = subprocess.run(command, input=values_text.encode(), capture_output=True, check=False)
         except OSError as error:
             raise usage(f"Helm cannot be started: {error.strerror}", "install Helm 3.14 or later") from None
-        stderr = done.stderr.decode(errors="replace")
-        last_line = done.stdout.strip().rpartition(b"\n")[2]  # earlier ones report downloads
-        if done.returncode != 0 or not last_line.startswith(b"{"):
-            return _DryRun(None, stderr)
-        return _DryRun(Release(last_line.decode()), stderr)
-
-
-def _helm_failure(stderr: str) -> ClientError:
-    safe_part = _ERRORS_WITHOUT_VALUES.search(stderr)
-    cause = safe_part[0] if safe_part else "its error may quote a value"
-    hint = "to see all of its error, run your command with `--dry-run=server > /dev/null`"
-    return usage(f"Helm has failed: {cause}", hint)
+        # Other lines report downloads, or come from a plugin.
+        documents = [line for line in done.stdout.splitlines() if line.startswith(b"{")]
+        if done.returncode != 0 or not documents:
+            self._last_error = done.stderr.decode(errors="replace")
+            return None
+        return Release(documents[-1].decode())
 
 
 class Images:
     """Reads entrypoints with the user's own programs, because those have their registry logins, mirrors and CAs."""
 
-    def __init__(self) -> None:
+    def __init__(self, node_architectures: Callable[[], set[str]] = set) -> None:
+        self._node_architectures = node_architectures
         self.entrypoints: dict[str, Entrypoint] = {}
         """By image, for each that was read."""
         self.failures: dict[str, list[str]] = {}
@@ -125,39 +133,27 @@ class Images:
         if was_tried:
             return self.entrypoints.get(image)
         self.failures[image] = []
-        for command in _config_commands(image):
-            program = command[0]
-            if not shutil.which(program):
-                continue
+        for program in filter(shutil.which, _registry.PROGRAMS):
             output.note(f"reading the entrypoint of {image} with {program}")
             try:
-                self.entrypoints[image] = _read_entrypoint(command)
-                break
-            except (OSError, ValueError, subprocess.SubprocessError) as error:
-                self.failures[image].append(f"{program}: {_why_unread(error)}")
+                found = _registry.read(program, image)
+            except _registry.ERRORS as error:
+                self.failures[image].append(f"{program}: {_registry.why_unread(error)}")
+                continue
+            self._record(image, found)
+            break
         return self.entrypoints.get(image)
 
-
-def _config_commands(image: str) -> list[list[str]]:
-    """Return the commands that print an image's configuration. Docker knows only a local copy, so it is last."""
-    for_skopeo = _TAG_BEFORE_DIGEST.sub("", image)  # skopeo rejects a tag beside a digest
-    return [
-        ["crane", "config", "--", image],
-        ["skopeo", "--override-os=linux", "inspect", "--config", f"docker://{for_skopeo}"],
-        ["docker", "image", "inspect", "--format", '{"config": {{json .Config}}}', "--", image],
-    ]
-
-
-def _read_entrypoint(command: Sequence[str]) -> Entrypoint:
-    done = subprocess.run(command, input=b"", capture_output=True, timeout=_IMAGE_TIMEOUT_SECONDS, check=True)
-    config = dig(json.loads(done.stdout), "config")
-    image_entrypoint = json.dumps(dig(config, "Entrypoint"))
-    image_cmd = json.dumps(dig(config, "Cmd"))
-    # This is the webhook's parser, so it raises ValueError for an annotation that the webhook would reject.
-    return entrypoint.parse(f"{image_entrypoint} {image_cmd}")[entrypoint.ANY_CONTAINER]
-
-
-def _why_unread(error: Exception) -> str:
-    stderr = getattr(error, "stderr", None) or b""
-    last_line = stderr.decode(errors="replace").strip().rpartition("\n")[2]
-    return last_line[-_MAX_IMAGE_ERROR_CHARS:] or "no Entrypoint or Cmd was returned"
+    def _record(self, image: str, architectures: Mapping[Entrypoint, set[str]]) -> None:
+        """An annotation holds one entrypoint for all nodes, so their architectures must agree."""
+        candidates = list(architectures)
+        if len(candidates) > 1:
+            groups = sorted("/".join(sorted(each)) for each in architectures.values())
+            difference = f"differs between {' and '.join(groups)}"
+            of_nodes = self._node_architectures()
+            candidates = [each for each in candidates if architectures[each] & of_nodes]
+            if len(candidates) != 1:
+                self.failures[image].append(f"it {difference}")
+                return
+            output.note(f"warning: the entrypoint of {image} {difference}; that for the cluster's nodes is used")
+        self.entrypoints[image] = candidates[0]

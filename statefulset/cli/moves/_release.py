@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import Any, Final
 
 from statefulset.cli.input import manifest_files
-from statefulset.cli.moves._values_file import Values, leaves
+from statefulset.cli.moves._values_file import LeafPath, Values, leaves
 from statefulset.doctor.moves import references
 from statefulset.doctor.moves.objects import Object, dig, dig_list
 from statefulset.doctor.moves.prediction import Workload
+
+_SUBCHART_SOURCE: Final = re.compile(r"^(?:# Source: )?[^/\s]+/charts/(\S+?)/templates/", re.MULTILINE)
 
 
 class Release:
@@ -37,6 +40,10 @@ class Release:
         return str(self.document["namespace"])
 
     @property
+    def full_name(self) -> str:
+        return f"{self.namespace}/{self.name}"
+
+    @property
     def defaults(self) -> Values:
         """The chart's own values."""
         return dig(self.document, "chart", "values") or {}
@@ -45,6 +52,19 @@ class Release:
         """Return the source of the chart's templates. Helm's output lacks those of subcharts."""
         files = dig_list(self.document, "chart", "templates")
         return [base64.b64decode(file["data"] or "") for file in files]
+
+    def unlisted_subcharts(self) -> set[tuple[str, ...]]:
+        """Return the path in the values of each subchart that is not among the chart's `dependencies`."""
+        hook_paths = [str(dig(hook, "path")) for hook in dig_list(self.document, "hooks")]
+        sources = "\n".join([self.document.get("manifest") or "", *hook_paths])
+        subcharts = set(_SUBCHART_SOURCE.findall(sources))
+        dependencies = dig_list(self.document, "chart", "metadata", "dependencies")
+        listed = {each.get("alias") or each.get("name") for each in dependencies}
+        return {tuple(subchart.split("/charts/")) for subchart in subcharts - listed}
+
+    def fields_that_differ(self, other: Release) -> set[LeafPath]:
+        paths = self.fields.keys() | other.fields.keys()
+        return {path for path in paths if self.fields.get(path) != other.fields.get(path)}
 
     def referenced_secrets(self) -> set[str]:
         """Return the full names of the Secrets from which the pods take variables or files."""

@@ -19,16 +19,45 @@ from statefulset.cli.moves._release import Release
 from statefulset.client.errors import Tolerating, conflict
 from statefulset.client.http import Client
 from statefulset.client.tunnel import as_client_errors
+from statefulset.doctor.moves import references
 from statefulset.installation import APPLIED
 from statefulset.kube import ownership
+from statefulset.kube.errors import ForbiddenError
+from statefulset.kube.secret_writers import Writer, writer_of
 
 if TYPE_CHECKING:
     from statefulset.kube.api import Api
 
 _HELM_MANAGER: Final = "helm"
 """Helm 4 uses server-side apply, and its upgrade would conflict with values that another field manager wrote."""
+_HELM_WITHOUT_RELEASE: Final = Writer("Helm", is_controller=False)
+"""What the labels show on any Secret that a chart has once rendered."""
 _POLICY: Final = "helm.sh/resource-policy"
 _RIGHTS: Final = "this needs permission to get, create and patch that Secret, which must not be immutable"
+
+
+def keep_if_dropped(name: str, release: Release, api: Api) -> None:
+    """Stop Helm from deleting a Secret.
+
+    An upgrade deletes each object that the chart has stopped rendering, unless the live object has this policy.
+    """
+    if release.secret(name):
+        return
+    path = kube_paths.SECRETS.one(*name.split("/"))
+    with as_client_errors(f"the Secret {name} cannot be protected from the upgrade", _RIGHTS):
+        try:
+            live = api.get(path) or {}
+        except ForbiddenError:
+            return  # Helm has the same permissions, and deletes only what it can read
+        if _belongs_to(release, live) and ownership.annotations_of(live).get(_POLICY) != "keep":
+            api.patch(path, {"metadata": {"annotations": {_POLICY: "keep"}}}, "merge")
+            output.say(f"annotated the Secret {name} with {_POLICY}=keep, so that Helm does not delete it")
+
+
+def _belongs_to(release: Release, secret: Mapping[str, Any]) -> bool:
+    annotations = ownership.annotations_of(secret)
+    namespace = annotations.get(ownership.RELEASE_NAMESPACE, release.namespace)
+    return annotations.get(ownership.RELEASE) == release.name and namespace == release.namespace
 
 
 class Copies:
@@ -97,17 +126,40 @@ class Copies:
             output.say(f"granted {self.name} to {', '.join(added)}")
             cluster_notes.warn_of_reverts(self._client, [self.name])
 
-    def keep_if_dropped(self, release: Release) -> None:
-        """Stop Helm from deleting the Secret.
+    def other_writer(self, release: Release) -> str:
+        """Name what writes the Kubernetes Secret, other than the release's own template for it. Empty if nothing."""
+        in_chart = [each for each in release.objects if references.written_by(each) == self.name]
+        for source in in_chart:
+            if source.kind != "Secret":
+                return f"the controller of {source.title}"
 
-        An upgrade deletes each object that the chart has stopped rendering, unless the live object has this policy.
-        """
-        annotations = ownership.annotations_of(self.live)
-        belongs_to_release = annotations.get(ownership.RELEASE) == release.name
-        is_dropped = belongs_to_release and not release.secret(self.name)
-        if is_dropped and annotations.get(_POLICY) != "keep":
-            self._patch({"metadata": {"annotations": {_POLICY: "keep"}}})
-            output.say(f"annotated the Secret {self.name} with {_POLICY}=keep, so that Helm does not delete it")
+        annotations = dict(ownership.annotations_of(self.live))
+        if _belongs_to(release, self.live):
+            del annotations[ownership.RELEASE]  # it would hide a tool that has taken the Secret over
+        writer = writer_of(self.live.get("metadata", {}) | {"annotations": annotations})
+        if writer is None or writer == _HELM_WITHOUT_RELEASE:
+            return ""
+        only_deploys_chart = bool(in_chart) and not writer.is_controller  # as Argo CD does
+        return "" if only_deploys_chart else writer.name
+
+    def check_other_writer(self, values: Mapping[str, bytes], release: Release) -> None:
+        """Raise if another tool would put its old values back, after we have written these."""
+        writer = self.other_writer(release)
+        if not writer:
+            return
+        stale_keys = self._stale_keys(values)
+        if stale_keys:
+            what = f"{writer} writes the Secret {self.name}, and would restore the old {output.few(stale_keys, 5)}"
+            hint = (
+                f"nothing was written; first give its source the values of `safe get {self.name} --reveal`, and repeat "
+                f"this once the Secret has them; see {DOCS}/helm.md#move-back"
+            )
+            raise conflict(what, hint)
+        output.note(f"warning: {writer} writes the Secret {self.name}, so its source must have the current values too")
+
+    def _stale_keys(self, values: Mapping[str, bytes]) -> list[str]:
+        live_values = self._live_values()
+        return sorted(key for key, value in values.items() if live_values.get(key) != value)
 
     def settled_values(self) -> Mapping[str, bytes]:
         """Return the store's values, unless they may change by themselves, or not all pods get them."""
@@ -128,7 +180,7 @@ class Copies:
         """Write the store's values to the Kubernetes Secret, and undo that if the `with` block raises."""
         live_values = self._live_values()
         manifest = self._manifest({**live_values, **values}, release)
-        is_stale = any(live_values.get(key) != value for key, value in values.items())
+        is_stale = bool(self._stale_keys(values))
         if is_stale:
             self._apply_as_helm(manifest, release)
         try:
@@ -175,11 +227,11 @@ class Copies:
             return
         unrendered = {key: text for key, text in manifest["data"].items() if key not in rendered.body["keys"]}
         if unrendered:
-            self._patch(manifest | {"data": unrendered}, ownership.MANAGER)
+            self._apply(manifest | {"data": unrendered}, ownership.MANAGER)
 
     def _apply_as_helm(self, manifest: dict[str, Any], release: Release) -> None:
         metadata = manifest["metadata"] | self._labels_and_annotations(release)
-        self._patch(manifest | {"metadata": metadata}, _HELM_MANAGER)
+        self._apply(manifest | {"metadata": metadata}, _HELM_MANAGER)
 
     def _labels_and_annotations(self, release: Release) -> dict[str, Any]:
         if release.secret(self.name) and not self.live:
@@ -193,12 +245,8 @@ class Copies:
         annotations.pop(APPLIED, None)  # this is kubectl's, and holds the old values
         return {"labels": metadata.get("labels") or {}, "annotations": annotations}
 
-    def _patch(self, body: Mapping[str, Any], manager: str = "") -> None:
-        """With a field manager, this is a server-side apply."""
+    def _apply(self, body: Mapping[str, Any], manager: str) -> None:
         with as_client_errors(f"the Secret {self.name} cannot be written", _RIGHTS):
-            if manager:
-                answer = self._api.patch(self._path, body, "apply", fieldManager=manager, force="true")
-            else:
-                answer = self._api.patch(self._path, body, "merge")
+            answer = self._api.patch(self._path, body, "apply", fieldManager=manager, force="true")
             if answer is None:
                 raise conflict(f"the Secret {self.name} or its namespace is gone", "repeat this command")

@@ -34,6 +34,8 @@ class Reach:
     """Those whose pods get them."""
     annotates_only_pods: bool
     """False for a setting such as `commonAnnotations`, which annotates other objects too."""
+    is_overridden: bool
+    """Whether an option such as --set-json replaces the whole setting, so that no values file can add to it."""
 
 
 def annotations_in(release: Release, setting: Setting) -> dict[str, Any]:
@@ -48,6 +50,9 @@ def candidates(release: Release) -> list[Setting]:
     for template in release.templates():
         for dotted_path in _SETTING_IN_TEMPLATE.findall(template):
             paths.append(tuple(dotted_path.decode().split(".")))
+    # Helm's output has neither the defaults nor the templates of these, so try the conventional name.
+    for subchart in release.unlisted_subcharts():
+        paths.append((*subchart, "podAnnotations"))
 
     settings = set()
     for path in paths:
@@ -94,12 +99,17 @@ def probe(release: Release, render: Render, settings: Sequence[Setting]) -> dict
 
 
 def _locate_markers(release: Release, marked: Release, markers: Mapping[Setting, str]) -> dict[Setting, Reach]:
+    """`marked` is the release as it is rendered with the markers. Its workloads are in the same order."""
     pairs = list(zip(release.workloads, marked.workloads, strict=True))
-    key_counts = Counter(path[-1] for path in marked.fields)
+    occurrences = Counter(path[-1] for path in marked.fields)
     reaches = {}
     for setting, marker in markers.items():
         workloads = [workload for workload, with_markers in pairs if marker in with_markers.annotations]
-        reaches[setting] = Reach(workloads, annotates_only_pods=key_counts[marker] == len(workloads))
+        reaches[setting] = Reach(
+            workloads,
+            annotates_only_pods=occurrences[marker] == len(workloads),
+            is_overridden=marker not in annotations_in(marked, setting),
+        )
     return reaches
 
 

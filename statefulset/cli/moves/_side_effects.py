@@ -33,16 +33,11 @@ def describe(before: Release, after: Release, render: Render) -> list[str]:
 
 def _changed_fields(before: Release, after: Release) -> set[LeafPath]:
     changed = set()
-    # Any annotation's text may change, because charts restart their pods by annotating them with a checksum.
-    in_both = before.fields.keys() & after.fields.keys()
-    for path in in_both:
-        is_annotation = path[-2] == "annotations"
-        if not is_annotation and before.fields[path] != after.fields[path]:
-            changed.add(path)
-
-    added_or_removed = before.fields.keys() ^ after.fields.keys()
-    for path in added_or_removed:
-        if not is_our_annotation(path):
+    for path in before.fields_that_differ(after):
+        # Any annotation's text may change, because charts restart their pods by annotating them with a checksum.
+        is_in_both = path in before.fields and path in after.fields
+        may_be_checksum = is_in_both and path[-2] == "annotations"
+        if not may_be_checksum and not is_our_annotation(path):
             changed.add(path)
     return changed
 

@@ -9,12 +9,13 @@ from typing import Final
 
 from node.model import shell
 from statefulset import DOCS, output
-from statefulset.cli.moves import _plan
+from statefulset.cli.moves import _deletion, _plan
+from statefulset.cli.moves._cluster import Cluster
 from statefulset.cli.moves._plan import Plan
 from statefulset.cli.moves._programs import Helm, Images
 from statefulset.cli.moves._release import Release
 from statefulset.cli.moves._request import Request
-from statefulset.cli.moves._secrets import Copies
+from statefulset.cli.moves._secrets import Copies, keep_if_dropped
 from statefulset.cli.moves._values_file import ValuesFile, nested
 from statefulset.client.errors import UNAVAILABLE, ClientError, conflict, usage
 from statefulset.doctor.finding import Finding
@@ -22,7 +23,7 @@ from statefulset.doctor.findings import WORST_FIRST
 from statefulset.doctor.moves import _report, checks
 from statefulset.doctor.moves.gathering import gather
 from statefulset.doctor.moves.prediction import Workload
-from statefulset.doctor.target import Target
+from statefulset.doctor.moves.scene import Scene
 from statefulset.injector import pods, tools
 from statefulset.injector.entrypoint import Entrypoint
 
@@ -37,21 +38,23 @@ class Move:
     secrets: Sequence[Copies]
     helm: Helm
     file: ValuesFile
-    target: Target
+    cluster: Cluster
     timeout: float
 
     @property
     def names(self) -> list[str]:
         return [secret.name for secret in self.secrets]
 
-    def forward(self, stated: Mapping[str, Entrypoint]) -> Release:
-        """Prepare the move to the store, and return the release as the next upgrade will deploy it."""
+    def forward(self, stated: Mapping[str, Entrypoint]) -> None:
+        """Prepare the move to the store, and say what is left to do."""
         release = self._render_release()
         for secret in self.secrets:
-            self._check_import(secret, release)
-        images = Images()
+            secret.check_import(has_moved=self._any_release_has_moved(secret.name, release))
+        images = Images(self.cluster.architectures)
         plan = self._plan_forward(release, images, stated)
         self._check_admission(plan.result, images)
+        is_deployed = self.cluster.moved_secrets(release).issuperset(self.names)
+        is_repeated = is_deployed or self.file.is_up_to_date(nested(plan.blocks))
 
         # Nothing was written up to here.
         for secret in self.secrets:
@@ -59,31 +62,37 @@ class Move:
         self._keep_dropped_secrets(plan.result)
         self._write_values_file(plan)
 
-        self._check_upgrade(plan.result, images)
+        upgraded = self._check_upgrade(plan.result, images)
         for name in self.names:
             writes = "still writes" if plan.result.secret(name) else "does not write"
             output.say(f"the chart {writes} the Secret {name}")
-        return plan.result
+        output.say(f"next: {self.helm.next_step(plan.result)}")
+        if is_repeated:
+            for secret in self.secrets:
+                output.advise(self._judge_deletion(secret, plan, upgraded))
 
-    def back(self) -> Release:
-        """Prepare the move back to Kubernetes, and return the release as the next upgrade will deploy it."""
+    def back(self) -> None:
+        """Prepare the move back to Kubernetes, and say how to deploy it."""
         release = self._render_release()
-        self._require_moved(release)
+        for name in self.names:
+            if not self._release_has_moved(name, release):
+                raise conflict(f"the release does not get {name} from the store", "there is nothing to move back")
         stored_values = {secret.name: secret.settled_values() for secret in self.secrets}
         plan = _plan.back(release, self.helm.render, self.names)
-        _require_no_problems(plan)
+        self._require_no_problems(plan)
+        for secret in self.secrets:
+            secret.check_other_writer(stored_values[secret.name], plan.result)
 
         # Nothing was written up to here.
         result = self._write_back(stored_values, plan)
-        self._keep_dropped_secrets(plan.result)
+        self._keep_dropped_secrets(result)
         self._write_values_file(plan)
 
         _note_leftovers(result, self.names)
-        return result
+        output.say(f"next: {self.helm.next_step(result)}")
 
     def _render_release(self) -> Release:
         """Render the release as it is, and raise unless its pods use each of the Secrets."""
-        output.note("rendering the release")
         release = self.helm.current()
         referenced = release.referenced_secrets()
         for name in self.names:
@@ -92,43 +101,39 @@ class Move:
                 raise usage(f"no pod of the release takes a variable or a file from the Secret {name}", hint)
         return release
 
-    def _check_import(self, secret: Copies, release: Release) -> None:
-        # Once any workload uses the store, even one of another release, the Kubernetes Secret may be stale.
-        live_users = self._read_live_users(secret.name)
-        has_moved = _release_has_moved(secret.name, release, live_users) or _any_replaces(secret.name, live_users)
-        secret.check_import(has_moved=has_moved)
+    def _release_has_moved(self, name: str, release: Release) -> bool:
+        """Its live workloads decide, because the values file may not be deployed yet. Without any, the file does."""
+        rendered = [workload for workload in release.workloads if name in workload.referenced]
+        own_keys = {workload.source.key for workload in rendered}
+        deployed = [workload for workload in self.cluster.users_of(name) if workload.source.key in own_keys]
+        return _any_replaces(name, deployed or rendered)
 
-    def _require_moved(self, release: Release) -> None:
-        unmoved = []
-        for name in self.names:
-            live_users = self._read_live_users(name)
-            if not _release_has_moved(name, release, live_users):
-                unmoved.append(name)
-        if unmoved:
-            raise conflict(f"the release does not get {unmoved[0]} from the store", "there is nothing to move back")
-
-    def _read_live_users(self, name: str) -> list[Workload]:
-        """Return the workloads and pods in the cluster that refer to a Secret, whichever release they belong to."""
-        namespace = name.partition("/")[0]
-        scene = gather.for_references(self.target, namespace)
-        if scene.unread:
-            raise conflict(f"it is unknown whether {name} has moved: {min(scene.unread.values())}", "run `safe doctor`")
-        workloads = [Workload(source) for source in scene.live]
-        return [workload for workload in workloads if name in workload.referenced]
+    def _any_release_has_moved(self, name: str, release: Release) -> bool:
+        """Once any workload uses the store, even one of another release, the Kubernetes Secret may be stale."""
+        return self._release_has_moved(name, release) or _any_replaces(name, self.cluster.users_of(name))
 
     def _plan_forward(self, release: Release, images: Images, stated: Mapping[str, Entrypoint]) -> Plan:
         output.note("finding the chart's settings for pod annotations")
         with_applier = [secret.name for secret in self.secrets if secret.stored and secret.stored.applier]
         request = Request(self.names, images.read, stated, with_applier)
         plan = _plan.forward(release, self.helm.render, request)
-        _require_no_problems(plan)
+        self._require_no_problems(plan)
         _require_entrypoints(plan, images.failures)
         return plan
+
+    def _require_no_problems(self, plan: Plan) -> None:
+        if not plan.problems:
+            return
+        message = "; ".join(plan.problems)
+        helm_error = self.helm.last_error()
+        if plan.is_rejected and helm_error:
+            message += f" (Helm: {helm_error})"
+        raise conflict(message, f"nothing was written; see {DOCS}/helm.md#if-a-release-cannot-move")
 
     def _check_admission(self, release: Release, images: Images) -> None:
         """Before the import, report only the failures that it cannot resolve."""
         output.note("checking that the pods are admitted")
-        findings = self._examine(release, images)
+        _, findings = self._examine(release, images)
         failures = [
             each for each in findings if each.level == "FAIL" and each.check not in _CHECKS_THAT_NEED_THE_IMPORT
         ]
@@ -136,25 +141,42 @@ class Move:
             self._print_findings(failures)
             raise conflict("the check has failed; nothing was written", _FAILED_CHECK_HINT)
 
-    def _check_upgrade(self, release: Release, images: Images) -> None:
+    def _check_upgrade(self, release: Release, images: Images) -> Scene:
+        """Return the cluster as it will be after the upgrade."""
         output.note("checking the upgrade")
-        findings = self._examine(release, images)
+        scene, findings = self._examine(release, images)
         if findings:
             self._print_findings(findings)
         if any(each.level == "FAIL" for each in findings):
             raise conflict("the check has failed; do not upgrade yet", _FAILED_CHECK_HINT)
+        return scene
 
-    def _examine(self, release: Release, images: Images) -> Sequence[Finding]:
+    def _examine(self, release: Release, images: Images) -> tuple[Scene, Sequence[Finding]]:
         """Run the checks of `safe doctor -f`."""
-        scene, workloads = gather.for_manifests(self.target, release.objects, self.timeout)
+        scene, workloads = gather.for_manifests(self.cluster.target, release.objects, self.timeout)
         if scene.outages:
             raise ClientError(scene.outages[0], code="unavailable", exit_code=UNAVAILABLE, hint="repeat this command")
         scene = replace(scene, entrypoints=images.entrypoints)
-        return checks.examine(scene, workloads)
+        return scene, checks.examine(scene, workloads)
 
     def _print_findings(self, findings: Sequence[Finding]) -> None:
         worst_first = sorted(findings, key=lambda each: WORST_FIRST.index(each.level))
-        output.say(_report.report(worst_first, self.target.describe(), is_complete=True))
+        output.say(_report.report(worst_first, self.cluster.target.describe(), is_complete=True))
+
+    def _judge_deletion(self, secret: Copies, plan: Plan, upgraded: Scene) -> str:
+        """Say whether the Kubernetes Secret can be deleted now."""
+        release = plan.result
+        if not secret.live and not release.secret(secret.name):
+            return f"the Secret {secret.name} is already deleted"
+        obstacles = [
+            *_deletion.reading_obstacles(secret.name, release, upgraded),
+            *_deletion.writing_obstacles(secret.name, release, secret.other_writer(release)),
+        ]
+        if not obstacles:  # this comes last, because it runs Helm twice
+            without_lookup = self.helm.render_without_lookup(nested(plan.blocks))
+            again = self.helm.render(nested(plan.blocks))
+            obstacles += _deletion.lookup_obstacles(release, without_lookup, again)
+        return _deletion.verdict(secret.name, obstacles)
 
     def _write_back(self, stored_values: Mapping[str, Mapping[str, bytes]], plan: Plan) -> Release:
         """Write the store's values to the Secrets, and return the release as it is rendered then.
@@ -167,14 +189,14 @@ class Move:
                 undo_on_error.enter_context(secret.writing_back(stored_values[secret.name], plan.result))
             result = self.helm.render(nested(plan.blocks))
             if result is None:
-                result = self.helm.current()  # unlike render(), this raises with the cause if Helm fails again
+                raise self.helm.failure()
             for name, values in stored_values.items():
                 _require_chart_keeps(name, values, result)
         return result
 
     def _keep_dropped_secrets(self, release: Release) -> None:
-        for secret in self.secrets:
-            secret.keep_if_dropped(release)
+        for name in sorted(self.cluster.secrets_needed_after(release)):
+            keep_if_dropped(name, release, self.cluster.api)
 
     def _write_values_file(self, plan: Plan) -> None:
         additions = nested(plan.blocks)
@@ -185,13 +207,18 @@ class Move:
         output.say(f"wrote {self.file.path}: {_plan.describe_settings(plan.blocks)}")
 
 
-def _release_has_moved(name: str, release: Release, live_users: Sequence[Workload]) -> bool:
-    """Its deployed workloads decide, because the values file may not be deployed yet. Without any, the file does."""
-    rendered = {workload.source.key: workload for workload in release.workloads if name in workload.referenced}
-    deployed = [workload for workload in live_users if workload.source.key in rendered]
-    if deployed:
-        return _any_replaces(name, deployed)
-    return _any_replaces(name, rendered.values())
+def list_secrets(release: Release, cluster: Cluster) -> None:
+    """Say which Secrets the release's pods read, and from where."""
+    names = sorted(release.referenced_secrets())
+    if not names:
+        output.say("no pod of the release takes a variable or a file from a Secret")
+        return
+    moved = cluster.moved_secrets(release)
+    for name in names:
+        titles = [workload.source.title for workload in release.workloads if name in workload.referenced]
+        origin = "the store" if name in moved else "Kubernetes"
+        output.say(f"{name} is read from {origin} by {output.few(titles, 5)}")
+    output.note("nothing was written; to move Secrets, put their names before --")
 
 
 def _any_replaces(name: str, workloads: Collection[Workload]) -> bool:
@@ -201,11 +228,6 @@ def _any_replaces(name: str, workloads: Collection[Workload]) -> bool:
 def _accounts_that_need(name: str, release: Release) -> set[str]:
     """A shared setting also annotates pods that do not refer to the Secret. Their service accounts get no grant."""
     return {each.account for each in release.workloads if name in each.referenced and name in each.replaced}
-
-
-def _require_no_problems(plan: Plan) -> None:
-    if plan.problems:
-        raise conflict("; ".join(plan.problems), f"nothing was written; see {DOCS}/helm.md#if-a-release-cannot-move")
 
 
 def _require_entrypoints(plan: Plan, failures: Mapping[str, Sequence[str]]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import textwrap
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -16,6 +17,8 @@ from statefulset.cli.input import files
 from statefulset.client.errors import usage
 
 _HEADER: Final = "# Written by `safe move`, which keeps your edits. Give it to every `helm upgrade`, as the last -f.\n"
+_INVALID: Final = (yaml.YAMLError, ValueError, structure.TooComplexError)
+_OWNER: Final = re.compile(r"^[ \t]*# Release: ([a-z0-9-]+/[a-z0-9.-]+)(?=\s|$)", re.MULTILINE)
 
 Values = dict[str, Any]
 LeafPath = tuple[Any, ...]
@@ -38,14 +41,41 @@ class ValuesFile:
         if not _is_usable(path):
             raise usage("-f takes a regular file, or a new one in an existing directory", "omit it for raftsafe.yaml")
         self.path = path
+        self._saved_text = ""
+        self._mode = 0o666
         if path.exists():
             data = files.read(path, str(path))
-            self._text = files.decode_text(data, str(path))
-        else:
-            self._text = _HEADER
+            self._saved_text = files.decode_text(data, str(path))
+            self._mode = path.stat().st_mode
+        self._text = self._saved_text or _HEADER
         self.values = _load(self._text)
         if not isinstance(self.values, dict):
-            raise usage(f"{path} is not one YAML mapping of ordinary size", "correct it, or name another file with -f")
+            raise usage(f"{path} {_describe_mistake(self._text)}", "correct it, or name another file with -f")
+
+    @property
+    def owner(self) -> str:
+        """The release that it names, as NAMESPACE/NAME. Empty if it names none."""
+        line = _OWNER.search(self._text)
+        return line[1] if line else ""
+
+    @property
+    def is_generated(self) -> bool:
+        """Whether an earlier run has created it."""
+        return _HEADER.strip() in self._saved_text
+
+    def assign_to(self, release: str) -> None:
+        """Name this release in the next write. That takes a comment, because a chart's schema can forbid other keys."""
+        line = f"# Release: {release}"
+        if self.owner:
+            self._text = _OWNER.sub(line, self._text)
+        else:
+            self._text = f"{line}\n{self._text}"
+
+    def start_from(self, other: ValuesFile) -> None:
+        """Take over another file's content and permissions, for the next write."""
+        self._text = other._text
+        self._mode = other._mode
+        self.values = other.values
 
     def text_with(self, additions: Values) -> str:
         """Return the text for a dry run. If it cannot be edited in place, it loses its comments and layout."""
@@ -55,7 +85,7 @@ class ValuesFile:
         return _block_style(_merged(self.values, additions), column=0)
 
     def is_up_to_date(self, additions: Values) -> bool:
-        return self.path.exists() and self._edited(additions) == self._text
+        return self._edited(additions) == self._saved_text
 
     def write(self, additions: Values) -> bool:
         """Replace the file atomically, and return whether it has changed."""
@@ -67,8 +97,7 @@ class ValuesFile:
         path = self.path.resolve()  # a symbolic link stays, and its target is replaced
         partial = path.with_name(f".{path.name}.part")
         try:
-            mode = path.stat().st_mode if path.exists() else 0o666
-            partial.touch(mode)
+            partial.touch(self._mode)
             partial.write_text(text, "utf-8")
             partial.replace(path)
         except OSError as error:
@@ -137,10 +166,30 @@ def _merged(old: Any, new: Any) -> Any:
 
 def _load(text: str) -> Any:
     """Return the YAML document, or None if it is invalid or too large."""
-    with contextlib.suppress(yaml.YAMLError, ValueError, structure.TooComplexError):
-        list(structure.yaml_events(text, structure.MAX_ENTRIES))  # a few aliases can stand for any number of values
-        return yaml.safe_load(text) or {}
+    with contextlib.suppress(*_INVALID):
+        return _parse(text)
     return None
+
+
+def _parse(text: str) -> Any:
+    list(structure.yaml_events(text, structure.MAX_ENTRIES))  # a few aliases can stand for any number of values
+    return yaml.safe_load(text) or {}
+
+
+def _describe_mistake(text: str) -> str:
+    """Say where a text that is no mapping goes wrong. PyYAML's own message would quote it."""
+    try:
+        _parse(text)
+    except yaml.MarkedYAMLError as error:
+        # For an unclosed quote or bracket, the first mark is where it opens.
+        lines = {mark.line + 1 for mark in (error.context_mark, error.problem_mark) if mark}
+        if len(lines) > 1:
+            return f"has invalid YAML at line {max(lines)}, in the part that starts at line {min(lines)}"
+        if lines:
+            return f"has invalid YAML at line {max(lines)}"
+    except _INVALID:
+        pass
+    return "is not one YAML mapping of ordinary size"
 
 
 def _block_style(values: Values, column: int) -> str:

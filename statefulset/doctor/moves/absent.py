@@ -38,7 +38,7 @@ def secrets(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             if not is_declared and scene.has_kubernetes_secret(name) is False:
                 what = f"{subject} needs the Secret {short_name}, which is in neither the cluster nor the input"
                 remedy = f"correct the name or create it, unless {creator.title} does" if creator else ""
-                level: Level = "warn" if creator or source.is_test else "FAIL"
+                level: Level = "warn" if creator or source.is_test or _is_switched_off(source) else "FAIL"
                 yield about(
                     source,
                     "references",
@@ -53,6 +53,12 @@ def secrets(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
                     "Kustomize renames a Secret whose generator changes; refer to the stored name, without a generator"
                 )
                 yield about(source, "references", "FAIL", what, remedy, cause=f"{name} is renamed")
+
+
+def _is_switched_off(source: Object) -> bool:
+    """Charts turn a feature off by starting no pods for it, and then omit its Secret."""
+    spec = source.body.get("spec") or {}
+    return spec.get("replicas") == 0 or spec.get("parallelism") == 0 or spec.get("suspend") is True
 
 
 def _declared(manifests: Iterable[Object]) -> set[str]:

@@ -27,10 +27,11 @@ from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import Scene
 from statefulset.injector.workloads import KINDS
 
+KINDS_WITH_REFERENCES: Final = {*KINDS, "Pod", "Ingress", "ServiceAccount", "ScaledObject", "TriggerAuthentication"}
 _KINDS_READ: Final = {
     "admission": {"LimitRange", "ResourceQuota", "Namespace", "ServiceAccount"},
     "secrets": {"Secret"},
-    "references": {*KINDS, "Pod", "Ingress", "ServiceAccount", "ScaledObject", "TriggerAuthentication"},
+    "references": KINDS_WITH_REFERENCES,
     "writers": {"Secret"},
     "egress": {"NetworkPolicy"},
     "entrypoints": {"Pod"},

@@ -30,7 +30,7 @@ def replaced_secrets(workloads: Sequence[Workload]) -> set[str]:
     return {name for each in workloads if not each.unserved for name in each.replaced}
 
 
-def _remaining(scene: Scene) -> Iterator[tuple[Object, Reference]]:
+def remaining_references(scene: Scene) -> Iterator[tuple[Object, Reference]]:
     """Yield each object's first reference to each Secret that it still needs. Pods count once for each workload."""
     reported = set()
     for source in sorted(scene.effective, key=lambda each: each.kind == "Pod"):
@@ -62,7 +62,7 @@ def still_needed(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Findin
     replaced = replaced_secrets(workloads)
     kept = set()
     on_purpose = []
-    for source, reference in _remaining(scene):
+    for source, reference in remaining_references(scene):
         if _is_kept_on_purpose(scene, source, reference):
             on_purpose.append(f"{source.title} reads {reference.secret}")
         elif reference.secret in replaced or _was_meant_to_move(scene, source, reference):
@@ -255,4 +255,4 @@ def _controller_finding(name: str, controller: str) -> Finding:
 # Released names, which raftsafe itself no longer uses.
 def remaining_users(scene: Scene, name: str) -> list[str]:
     """Name the workloads and pods that still need the Kubernetes Secret of this full name."""
-    return [source.title for source, reference in _remaining(scene) if reference.secret == name]
+    return [source.title for source, reference in remaining_references(scene) if reference.secret == name]

@@ -45,6 +45,7 @@ class Blocks(NamedTuple):
     backup_hook: str
     upgrade: str
     verify: str
+    ask: str
     delete: str
     change: str
     move_back: str
@@ -102,7 +103,8 @@ class Release:
         )
         said = self.shell(self.page.prepare)
         require(not OF_WORKLOADS.search(said), f"a correct move has a finding: {said}")
-        require(said.endswith(f"next: {self.page.upgrade}"), f"the guide has another command: {said}")
+        require(f"next: {self.page.upgrade}" in said, f"the guide has another command: {said}")
+        require("cannot be deleted yet" in said, f"the Secret may go before the move: {said}")
 
     def move(self) -> None:
         self.shell(self.page.upgrade)
@@ -120,9 +122,11 @@ class Release:
         return self.shell(f"{self.page.verify.rstrip()} || [ $? = 1 ]")
 
     def delete(self) -> None:
-        failure = self.failure_of(self.page.delete)
+        said = self.shell(self.page.ask)
+        if said.endswith(f"can be deleted now: {self.page.delete}"):
+            self.shell(self.page.delete)
         must_stay = self.chart.demands_secret or self.chart.keeps_writing or not self.chart.takes_existing
-        require(self.has_secret() == must_stay, f"the Secret must {'stay' if must_stay else 'go'}: {failure}")
+        require(self.has_secret() == must_stay, f"the Secret must {'stay' if must_stay else 'go'}: {said}")
         self.namespace.kubectl("create", "job", "once", "--from=cronjob/cleanup")
         self.namespace.wait("the CronJob runs", lambda: self.namespace.get("job", "once")["status"].get("succeeded"), 2)
         self.require_values(self.namespace.kubectl("logs", "job/once", "-c", "web"))

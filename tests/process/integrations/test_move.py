@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import itertools
 import json
+import re
 
 import pytest
 import yaml
@@ -149,9 +150,13 @@ def test_a_secret_that_the_chart_drops_is_kept_and_can_return_after_its_deletion
     release = Release(plane, tmp_path, helm)
     release.set_values(existingSecret="db")
     assert "the chart does not write" in release.move()
+    assert f"still read by Deployment {release.namespace}/web; run the upgrade" in release.move()
     release.deploy()
     assert release.password() == release.first_password
-    release.run(f"kubectl delete secret db; printf {NEW_PASSWORD} | safe patch {release.name} --field password")
+    verdict, _, command = release.changes_nothing().splitlines()[-1].partition(": ")
+    assert verdict == f"the Secret {release.name} can be deleted now"
+    release.run(f"{command}; printf {NEW_PASSWORD} | safe patch {release.name} --field password")
+    assert release.move().endswith("is already deleted\n")
     release.set_values()
     release.move("--back")
     release.deploy()
@@ -202,7 +207,7 @@ def test_a_chart_that_cannot_move_gets_its_cause_before_any_write(plane, tmp_pat
     ("helm", "error"),
     [
         ("helm upgrade web ./chart", "would drop the release's other values"),
-        (f"{UPGRADE} --set quote=true", "its error may quote a value"),
+        (f"{UPGRADE} --set quote=true", "execution error at (web/templates/secret.yaml:9:"),
         (f"{UPGRADE} --description", "Helm has failed"),
         pytest.param("helm upgrade other ./chart", '"other" has no deployed releases', marks=pytest.mark.nightly),
     ],
@@ -252,3 +257,76 @@ def test_an_editor_who_may_not_reveal_moves_a_release_but_not_back(plane, tmp_pa
     assert "only its sizes were compared" in release.changes_nothing()
     release.deploy()
     assert "(forbidden)" in release.changes_nothing("--back", 1)
+
+
+def test_moving_one_release_back_leaves_another_of_the_same_folder_on_the_store(plane, tmp_path):
+    staging = Release(plane, tmp_path / "staging").moved()
+    production = Release(plane, tmp_path / "production")
+    file_of_staging = staging.file.read_text()
+    said = staging.run(f"safe move {production.name} -- {UPGRADE} -n {production.namespace}")
+    assert staging.file.read_text() == file_of_staging
+    staging.move("--back")
+    staging.run(said.partition("next: ")[2].replace("--wait", ""))
+    assert production.annotations()["raftsafe.io/inject"] == "true"
+
+
+def test_secrets_are_listed_and_each_that_is_still_needed_outlives_the_upgrade(plane, tmp_path):
+    secrets = {
+        name: TEMPLATES["secret"].replace("name: db", f"name: {name}") for name in ("mail", "pull", "shared", "unused")
+    }
+    web = TEMPLATES["web"].replace("envFrom: [", "envFrom: [{secretRef: {name: mail}}, ")
+    release = Release(plane, tmp_path, web=web + "      imagePullSecrets: [{name: pull}]\n", **secrets)
+    release.run("kubectl create deployment other --image other; kubectl set env deployment/other --from secret/shared")
+    listed = release.run(f"safe move -- {UPGRADE}")
+    assert f"{release.namespace}/mail is read from Kubernetes by Deployment {release.namespace}/web\n" in listed
+    assert not release.file.exists()
+
+    release.set_values(existingSecret="db")
+    release.move()
+    release.deploy()
+    left = {each["metadata"]["name"] for each in release.get("secrets")["items"]}
+    assert left & secrets.keys() == {"mail", "pull", "shared"}
+
+
+def test_a_secret_that_the_chart_looks_up_stays_and_helm_says_why(plane, tmp_path):
+    demand = """{{ if and .Release.IsUpgrade (not (lookup "v1" "Secret" .Release.Namespace "db")) }}
+{{ fail (printf "give the old password, and not %s" .Values.word) }}{{ end }}"""
+    release = Release(plane, tmp_path, demand=demand)
+    release.set_values(existingSecret="db", word=NEW_PASSWORD)
+    assert "cannot be deleted yet:\n  - the chart fails if `lookup` finds nothing" in release.moved().move()
+    release.run("kubectl delete secret db")
+    assert "give the old password, and not [...]" in release.move(code=2)
+
+
+def test_moving_back_waits_until_the_secrets_writer_has_the_current_value(plane, tmp_path):
+    release = Release(plane, tmp_path)
+    release.set_values(existingSecret="db")
+    release.moved().run("kubectl label secret db kustomize.toolkit.fluxcd.io/name=apps")
+    assert "Flux writes the Secret" in release.changes_nothing("--back", 1)
+    patch = json.dumps({"stringData": {"password": NEW_PASSWORD}})
+    release.run(f"kubectl patch secret db -p '{patch}'")
+    assert "warning: Flux writes the Secret" in release.move("--back")
+
+
+def test_a_chart_that_quotes_by_hand_moves_with_the_suggested_lines(plane, tmp_path):
+    by_hand = '{{ range $key, $text := .Values.podAnnotations }}\n        {{ $key }}: "{{ $text }}"{{ end }}'
+    release = Release(plane, tmp_path, web=TEMPLATES["web"].replace("{{ toJson .Values.podAnnotations }}", by_hand))
+    lines = re.findall(r"`(\w+: \{.*?)`", release.move(code=1))
+    (tmp_path / "values.yaml").write_text("\n".join(lines))
+    release.move()
+    release.deploy()
+    assert release.annotations()["raftsafe.io/entrypoint"] == "app=/web:1 serve"
+
+
+def test_an_unlisted_subchart_moves_unless_an_option_replaces_its_setting(plane, tmp_path):
+    release = Release(plane, tmp_path)
+    subchart = tmp_path / "chart/charts/front"
+    (subchart / "templates").mkdir(parents=True)
+    (subchart / "Chart.yaml").write_text("apiVersion: v2\nname: front\nversion: 1.0.0\n")
+    (subchart / "values.yaml").write_text(json.dumps(VALUES))
+    (tmp_path / "chart/templates/web.yaml").rename(subchart / "templates/web.yaml")
+    said = release.move(code=1, helm=UPGRADE + """ --set-json 'front.podAnnotations={"a": "b"}'""")
+    assert "--set-json or --set replaces all of front.podAnnotations" in said
+    release.move()
+    release.deploy()
+    assert release.annotations()["raftsafe.io/replace-secrets"] == "db"

@@ -11,6 +11,7 @@ import pytest
     ("arguments", "error"),
     [
         ("preview/db shop/db", "moving.md#rename-a-secret"),
+        ("--back -- helm upgrade", "needs the name of a Secret"),
         ("shop/db helm upgrade web ./chart", "put -- before the Helm command"),
         ("shop/db --entrypoint web:1 -- helm upgrade", "IMAGE=COMMAND"),
         ("shop/db --entrypoint web:1=COMMAND -- helm upgrade", "IMAGE=COMMAND"),

@@ -124,7 +124,8 @@ def test_a_setting_that_holds_a_text_or_is_in_a_list_is_not_tried():
 @pytest.mark.parametrize(("hook", "is_problem"), [("pre-upgrade", True), ("pre-delete", True), ("test", False)])
 def test_only_a_test_may_stay_without_annotations(hook, is_problem):
     plan = forward(lambda values: [*web(values), workload("hook", own={"helm.sh/hook": hook})])
-    assert plan.problems == ["no setting of the chart annotates the pods of Deployment shop/hook"] * is_problem
+    causes = [problem.partition(";")[0] for problem in plan.problems]
+    assert causes == ["no setting was found that annotates the pods of Deployment shop/hook"] * is_problem
 
 
 def test_a_lost_annotation_is_a_problem_but_checksums_and_random_fields_are_not():

@@ -58,13 +58,16 @@ def test_a_command_that_could_deploy_or_mislead_is_refused(command):
 def test_helm_gets_the_context_and_a_dry_run_and_may_report_downloads(install):
     install("helm", f"echo Pulled: chart; echo '{RELEASE}'")
     assert helm(f"{UPGRADE} -f raftsafe.yaml", names_context=True).current().secret("shop/db")
-    assert Path("calls").read_text() == f"{UPGRADE} --kube-context prod -f - -o json --dry-run=server\n"
+    assert Path("calls").read_text() == f"{UPGRADE} --kube-context prod -o json -f=- --dry-run=server\n"
 
 
 @pytest.mark.parametrize(
     ("more", "step"),
     [
-        ("--set tag=2 --wait", f"{UPGRADE} --set tag=2 --wait -f raftsafe.yaml"),
+        ("--wait", f"{UPGRADE} --wait -f raftsafe.yaml"),
+        ("--set db.pwd=other", "run your Helm command"),
+        ("--set-string=a=other", "run your Helm command"),
+        ("--set-json a=1 --kube-context prod", "run your Helm command with `--kube-context prod -f raftsafe.yaml"),
         ("--set auth.password=other", "run your Helm command"),
         ("--set word=hunter2", "run your Helm command"),
         ("--password other", "run your Helm command"),
@@ -83,7 +86,8 @@ def test_an_image_is_read_once_by_the_first_program_that_can(install):
     images = Images()
     assert images.read("web:1@sha256:ab") == images.read("web:1@sha256:ab") == Entrypoint((), ("/serve",))
     calls = Path("calls").read_text().splitlines()
-    assert [each.split()[0] for each in calls] == ["crane", "skopeo"] and calls[1].endswith(" docker://web@sha256:ab")
+    assert [each.split()[0] for each in calls] == ["crane", "skopeo", "skopeo"]
+    assert calls[-1].endswith(" docker://web@sha256:ab")
 
 
 @pytest.mark.extended
@@ -94,3 +98,26 @@ def test_each_failure_to_read_an_image_is_kept(install, answer):
     images = Images()
     assert images.read("web:1") is None
     assert images.failures == {"web:1": ["crane: unauthorized", "docker: no Entrypoint or Cmd was returned"]}
+
+
+@pytest.mark.parametrize(
+    ("more", "step"),
+    [
+        ("--wait=legacy", f"{UPGRADE} --wait=legacy -f raftsafe.yaml"),
+        ("--dry-run=server --hide-secret", f"{UPGRADE} -f raftsafe.yaml --wait"),
+        (
+            "--set a=b --wait=legacy --dry-run",
+            "run your Helm command with `-f raftsafe.yaml` at its end, and without --dry-run",
+        ),
+    ],
+)
+def test_the_next_step_deploys_and_waits_as_the_user_does(more, step):
+    assert helm(f"{UPGRADE} {more}").next_step(Release(RELEASE)) == step
+
+
+@pytest.mark.extended
+def test_an_old_helm_is_told_the_version_that_has_the_flag(install):
+    install("helm", "echo 'Error: unknown flag: --take-ownership' >&2; exit 1")
+    with pytest.raises(ClientError) as raised:
+        helm(f"{UPGRADE} --take-ownership").current()
+    assert raised.value.hint == "--take-ownership needs Helm 3.17 or later"

@@ -89,3 +89,12 @@ def test_aliases_that_stand_for_billions_of_values_are_refused_at_once(tmp_path)
     levels = [f"a{level + 1}: &a{level + 1} [{', '.join([f'*a{level}'] * 10)}]" for level in range(10)]
     with pytest.raises(ClientError, match="of ordinary size"):
         file_with(tmp_path, "\n".join(["a0: &a0 [x]", *levels]))
+
+
+@pytest.mark.parametrize(
+    "mistake", ["\tc: hunter2", " c: hunter2", '  c: "hunter2', "  c: d: hunter2", "  c: *hunter2"]
+)
+def test_a_mistake_is_reported_by_its_line(tmp_path, mistake):
+    with pytest.raises(ClientError, match="line 3") as raised:
+        file_with(tmp_path, f"a:\n  b: 1\n{mistake}\n")
+    assert "hunter2" not in raised.value.message

@@ -92,6 +92,7 @@ def test_correct_move_has_no_finding(text, more):
 FROM_ENV = "{type: redis, metadata: {passwordFromEnv: P}}"
 AUTHENTICATED = scaler("{authenticationRef: {name: a}}") + custom("TriggerAuthentication", "env: [{name: P}]")
 MISTAKES = [
+    (OTHER.replace("\nspec:", "\nspec:\n  replicas: 0"), {}, "warn references", "Secret other, which is in neither"),
     (OTHER, {}, "FAIL references", "Secret other, which is in neither"),
     (OTHER + custom("Cluster", "instances: 1"), {}, "warn references", "unless Cluster shop/a does"),
     (OTHER + manifest("Role", "a", "rules: [{resources: [secrets], verbs: [create]}]"), {}, "warn ref", "unless Role"),

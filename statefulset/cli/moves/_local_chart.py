@@ -1,0 +1,39 @@
+"""Reads the templates of a chart on this computer. Helm does not print them when it fails."""
+
+from __future__ import annotations
+
+import contextlib
+import tarfile
+import zlib
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+
+def templates(words: Sequence[str]) -> list[str]:
+    """Return the readable templates of the chart that a Helm command names, with those of its subcharts."""
+    found = []
+    for word in words:
+        with contextlib.suppress(OSError, EOFError, tarfile.TarError, zlib.error):
+            for source in _in_chart(Path(word)):
+                found.append(source.decode(errors="replace"))
+    return found
+
+
+def _in_chart(path: Path) -> Iterator[bytes]:
+    if path.suffix == ".tgz":
+        yield from _in_archive(path)
+    elif (path / "Chart.yaml").is_file():
+        for file in path.glob("templates/**/*"):
+            if file.is_file():
+                yield file.read_bytes()
+        for subchart in path.glob("charts/*"):
+            yield from _in_chart(subchart)
+
+
+def _in_archive(path: Path) -> Iterator[bytes]:
+    with tarfile.open(path) as archive:
+        for member in archive:
+            if member.isfile() and "/templates/" in member.name:
+                file = archive.extractfile(member)
+                assert file is not None  # it is a regular file
+                yield file.read()
