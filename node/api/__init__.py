@@ -5,6 +5,7 @@ handlers.py   connects each route to its handler; decoding.py validates, and pro
 admin_api.py  has what all handlers share; interfaces.py declares what they need from the node
 secrets.py    writes one secret; apply.py writes many, and rotate.py rotates one
 values.py     decrypts stored values; secret_reads.py and views.py serve only metadata
+              _authorship.py and _version_changes.py tell who wrote each version, and what it changed
 workloads.py  explains grants and rollouts; privacy.py hides the pods of other namespaces
 cluster.py    serves status, size and keys; quotas.py, metrics.py and recovery.py serve what they name
 backup.py     streams backups; restore.py restores one

@@ -30,7 +30,7 @@ from node.model.quota import OWN
 from node.model.routes import UPDATE_CLUSTER, Body, Query
 from node.proposal_tracker import ProposalTracker
 from node.put_builder import PutBuilder
-from node.store import commands
+from node.store import _authors, commands
 from node.store.command_bytes import encode
 from node.store.commands import RID_SIZE, Origin
 from node.store.proposing import check_unmarked, with_settled_attributes
@@ -251,7 +251,7 @@ class AdminApi:
         subject = context.current().subject
         assert subject is not None
         rid = self._idempotency.request_id(call.request, subject, call.data, clock.token(RID_SIZE), part)
-        return {"rid": rid, "t": clock.wall_ms(), "actor": subject}
+        return {"rid": rid, "t": clock.wall_ms(), "actor": _authors.actor_of(subject)}
 
     async def commit(self, command: commands.Command) -> Written:
         """Propose a change to one secret, and return its response. Raises the store's rejection, or Retry."""

@@ -19,7 +19,7 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from node.api import audit, auth, blank_fields, content_checks, context, repeats
+from node.api import _authorship, audit, auth, blank_fields, content_checks, context, repeats
 from node.api.admin_api import UNCHANGED_RESULT, AdminApi, Call, effects_on_secret, raise_if_rejected
 from node.api.logins import password_fields
 from node.api.values import GENERATE_COST, check_passwords, check_stored, check_write, comparer, decrypt_version
@@ -70,7 +70,10 @@ async def apply(api: AdminApi, call: Call[Apply, ApplyQuery]) -> Applied:
         findings.update(await _check_contents(api, declared, commands.time_ms(origin)))
         for secret in declared:
             findings[secret.name] += check_passwords(api, secret.name, _supplied_values(secret))
-        return build_batch(api, declared, findings, origin)
+        batch = build_batch(api, declared, findings, origin)
+        if batch is None:
+            return None
+        return _authorship.credit_safesecret(batch, api.services.settings.namespace)
 
     result = await api.retry_on_conflict(call, build_command)
     if result is None:

@@ -146,14 +146,14 @@ def require_authorized() -> None:
         raise Rejected("access to this route is denied", code="forbidden", hint="the route checked no permission")
 
 
-async def has_optional_permission(services: Services, need: Need, namespace: str = "") -> bool:
+async def has_optional_permission(services: Services, need: Need, namespace: str = "", secret: str = "") -> bool:
     """Return whether the caller has a permission that the request does not require, but that changes its response.
 
     A permission that cannot be reviewed in time counts as denied.
     """
     try:
         async with asyncio.timeout(OPTIONAL_REVIEW_TIMEOUT_SECONDS):
-            return await _decide(right_of(need, "", namespace), services.authorizer.holds) is Decision.ALLOW
+            return await _decide(right_of(need, secret, namespace), services.authorizer.holds) is Decision.ALLOW
     except (Retry, TimeoutError):
         return False
 

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from node.api import auth, context, views
 from node.api.interfaces import Services
 from node.model import routes
-from node.model.answers import HIDDEN, Canary, CanaryWorkload, FirstPod, Pause, PausedWorkload, Secret, Standing
+from node.model.answers import HIDDEN, Author, Canary, CanaryWorkload, FirstPod, Pause, PausedWorkload, Secret, Standing
 from node.model.answers_consumers import HIDDEN_NOT_REPLACED, Consumer
 from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS
 from node.model.levels import Level
@@ -131,6 +131,12 @@ class PodFilter:
             return entry
         return PausedWorkload(workload=self._pod_name(secret, entry.workload), pod=self._pod_name(secret, entry.pod))
 
+    def author(self, secret: str, author: Author) -> Author:
+        """Return the author of a version, with a pseudonym if it is a service account whose pods are hidden."""
+        if not self._hides(secret, author.namespace):
+            return author
+        return replace(author, name=f"system:serviceaccount:{HIDDEN}:{self._pseudonym(secret, author.name)}")
+
     def _first_pod(self, secret: str, first: FirstPod) -> FirstPod:
         is_hidden = self._hides(secret, first.namespace)
         return FirstPod(workload=self._pod_name(secret, first.workload)) if is_hidden else first
@@ -143,7 +149,7 @@ class PodFilter:
 async def filter_for(
     services: Services,
     records: Sequence[Record],
-    pods: Iterable[Standing | Consumer | CanaryWorkload] = (),
+    pods: Iterable[Standing | Consumer | CanaryWorkload | Author] = (),
     pause: Pause | None = None,
 ) -> PodFilter:
     """Return the filter for a response that contains `pods`, `pause`, and the canaries and rotations of `records`.

@@ -25,7 +25,7 @@ from node.generated import fields as generated
 from node.model import patterns
 from node.model.attributes import NONE, Attributes
 from node.model.levels import Level
-from node.store import commands, overlap
+from node.store import _authors, commands, overlap
 from node.store.command_bytes import encode
 from node.store.commands import Origin
 from node.store.levels import NEWEST
@@ -56,7 +56,7 @@ def new_origin(api: AdminApi) -> Origin:
     """Return a new request ID, the time and the caller, for one command."""
     subject = context.current().subject
     assert subject is not None
-    return commands.new_origin(api.services.clock, subject)
+    return commands.new_origin(api.services.clock, _authors.actor_of(subject))
 
 
 class RestoreCommands:
@@ -124,7 +124,7 @@ class RestoreCommands:
         """
         assert saved.settled is not None and step.after is not None
         content = self._content_to_restore(saved.settled, existing if step.generated_only else None)
-        put, notes = self._build_settled_put(origin, step.name, content, step.after)
+        put, notes = self._build_settled_put(origin, saved.settled, content, step.after)
         if not step.after.attributes.applier:
             return _SettledPuts((), (), (put,), notes)
         if saved.released is None:
@@ -139,7 +139,7 @@ class RestoreCommands:
             return _SettledPuts((), (), (replace(put, released=at_once),), notes)
         if not at_once and self._is_within_window(put) and self._has_values(existing, content.fields):
             return _SettledPuts((), (), (put,), notes)
-        first, _ = self._build_settled_put(origin, saved.name, had, access)
+        first, _ = self._build_settled_put(origin, saved.released, had, access)
         if not at_once and not (saved.is_released_withdrawn and self._is_within_window(put)):
             # Only one version can wait, and the applier may reject this one.
             held_back = self._build_held_back_put(origin, saved.settled, ())
@@ -208,7 +208,7 @@ class RestoreCommands:
         origin = new_origin(self._api)
         origin["t"] = secrets[0].written_ms
         puts = tuple(
-            self._build_put({**origin, "t": saved.written_ms}, saved.name, self._open(saved), saved.access)
+            self._build_put({**origin, "t": saved.written_ms}, saved, self._open(saved), saved.access)
             for saved in secrets
         )
         return commands.Batch(**origin, expect=tuple((saved.name, 0) for saved in secrets), changes=puts)
@@ -218,13 +218,13 @@ class RestoreCommands:
         return self.decrypted.pop((saved.name, saved.version), None) or self._reader.open(saved.name, saved.content())
 
     def _build_settled_put(
-        self, origin: Origin, name: str, content: generated.Content, access: Access
+        self, origin: Origin, saved: Record, content: generated.Content, access: Access
     ) -> tuple[commands.Put, tuple[str, ...]]:
         """Return the put of a version for all pods, and notes on how its rotation continues."""
-        put = self._build_put(origin, name, content.fields, access)
+        put = self._build_put(origin, saved, content.fields, access)
         if content.rotation is None:
             return put, ()
-        resumed = rotation.resume(name, content.rotation, access.attributes, self._api.services.clock.wall_ms())
+        resumed = rotation.resume(saved.name, content.rotation, access.attributes, self._api.services.clock.wall_ms())
         return replace(put, rotation=resumed.rotation), resumed.notes
 
     def _build_held_back_put(self, origin: Origin, trial: Record, grants: tuple[str, ...]) -> commands.Put:
@@ -233,7 +233,7 @@ class RestoreCommands:
         If the store's level allows, it keeps its rotation settings (its `recipe`), for a rollback to it.
         """
         attributes = trial.recipe.over(NONE) if trial.rotation and self._store.level >= Level.CHANGE_RULES else NONE
-        put = self._build_put(origin, trial.name, self._open(trial), Access(grants, attributes))
+        put = self._build_put(origin, trial, self._open(trial), Access(grants, attributes))
         if attributes is NONE:
             return replace(put, held_back=True)
         resumed = rotation.resume(trial.name, trial.rotation, attributes, self._api.services.clock.wall_ms())
@@ -260,13 +260,19 @@ class RestoreCommands:
         fresh = {field: fallback[field] for field in attributes.patterns}
         return generated.after_write(given, attributes, fresh, saved.written_ms, saved, saved_fields)
 
-    def _build_put(self, origin: Origin, name: str, fields: dict[str, bytes], access: Access) -> commands.Put:
-        """Return an encrypted put, marked as a restore if the store's level supports that."""
+    def _build_put(self, origin: Origin, saved: Record, fields: dict[str, bytes], access: Access) -> commands.Put:
+        """Return an encrypted put with the author of `saved`, marked as a restore if the store's level allows."""
         put = self._api.sealed_put(
-            origin, name, fields, if_version=None, canary=False, grants=access.grants, attributes=access.attributes
+            origin,
+            saved.name,
+            fields,
+            if_version=None,
+            canary=False,
+            grants=access.grants,
+            attributes=access.attributes,
         )
         restored_ms = self._api.services.clock.wall_ms() if self._store.level >= Level.CHANGE_RULES else None
-        return replace(put, restore=self._store.level >= Level.MARKS, restored_ms=restored_ms)
+        return replace(put, restore=self._store.level >= Level.MARKS, restored_ms=restored_ms, author=saved.author)
 
 
 def _keeping(puts: Sequence[commands.Put], version: int) -> tuple[commands.Put, ...]:

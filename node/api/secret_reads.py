@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import heapq
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -9,10 +10,21 @@ from typing import Final
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from node.api import auth, context, login_risks, misgenerated, privacy, repeats, verdicts, views
+from node.api import (
+    _authorship,
+    _version_changes,
+    auth,
+    context,
+    login_risks,
+    misgenerated,
+    privacy,
+    repeats,
+    verdicts,
+    views,
+)
 from node.api.admin_api import AdminApi, Call
 from node.model import routes
-from node.model.answers import Delivered, Expiry, History, Page, Secret
+from node.model.answers import Delivered, Expiry, FieldChanges, History, Page, Secret
 from node.model.queries import GetQuery, HistoryQuery, ListQuery
 from node.model.requests import Nothing
 from node.store.records import Record
@@ -61,12 +73,46 @@ async def history(api: AdminApi, call: Call[Nothing, HistoryQuery]) -> History:
     api.limits.charge(record.weight // COMPARED_BYTES_PER_UNIT if call.query.compare else 0)
     still_current = verdicts.fields_still_delivered(api, record) if call.query.compare else {}
     found = history_of(api, record)
-    versions = tuple(replace(each, still_current=still_current.get(each.version, UNSET)) for each in found.versions)
-    return replace(found, canary=(await privacy.filter_for(api.services, [record])).canary(record), versions=versions)
+    changes = await _changes_by_version(api, record, found, compare=call.query.compare)
+    pod_filter = await privacy.filter_for(
+        api.services, [record], [each.author for each in found.versions if each.author]
+    )
+    versions = tuple(
+        replace(
+            each,
+            still_current=still_current.get(each.version, UNSET),
+            author=pod_filter.author(record.name, each.author) if each.author else UNSET,
+            changes=changes.get(each.version, UNSET),
+        )
+        for each in found.versions
+    )
+    return replace(found, canary=pod_filter.canary(record), versions=versions)
+
+
+async def _changes_by_version(
+    api: AdminApi, record: Record, found: History, *, compare: bool
+) -> dict[int, FieldChanges]:
+    """Return what each version has changed. Values are compared only if the caller may read them.
+
+    With `compare`, the request has already been authorized and charged for that.
+    """
+    repeated = [each.version for each in found.versions if each.repeated]
+    changes = _version_changes.from_metadata(record, repeated, api.services.store.limits.history)
+    if not any(each.perhaps_changed for each in changes.values()):
+        return changes
+    if not compare:
+        if not await auth.has_optional_permission(api.services, routes.GET_VALUE, secret=record.name):
+            return changes
+        api.limits.charge(record.weight // COMPARED_BYTES_PER_UNIT)
+    differing_fields = functools.partial(verdicts.differing_fields, api, record)
+    return {
+        version: _version_changes.with_compared_values(version, each, differing_fields)
+        for version, each in changes.items()
+    }
 
 
 def history_of(api: AdminApi, record: Record) -> History:
-    """Return the history, with a canary that may name pods which the caller must not see."""
+    """Return the history, with a canary and authors that may have names which the caller must not see."""
     repeated = verdicts.repeated_versions(api, record)
     api.limits.charge(len(repeated) * len(record.sealed) // COMPARED_BYTES_PER_UNIT)
     restored = repeats.rollbacks(record)
@@ -75,6 +121,7 @@ def history_of(api: AdminApi, record: Record) -> History:
             views.version(version),
             repeated=version.version in repeated or UNSET,
             restores=restored.get(version.version, UNSET),
+            author=_authorship.describe(record.name, version.author),
         )
         for version in (record.content(), *reversed(record.history))
     )

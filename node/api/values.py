@@ -14,7 +14,7 @@ from typing import Final
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from node.api import auth, blank_fields, content_checks, context, repeats
+from node.api import _version_changes, auth, blank_fields, content_checks, context, repeats
 from node.api.admin_api import AdminApi, Call
 from node.api.logins import Logins, password_fields
 from node.certificates import checks
@@ -300,6 +300,8 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
     # During a canary, the editor can apply the edit to two versions.
     action = Action.PATCH_CANARY if body.canary else Action.PATCH
     patch_command = editor.command(record, action, recorded_edit, body.if_version)
+    if isinstance(patch_command, commands.Put) and patch_command.if_version == record.version:  # no canary is running
+        patch_command = _version_changes.mark_untouched(patch_command, record, body.fields)
     context.current().changes[name] = {
         "fields_set": sorted(field for field, value in body.fields.items() if value is not None),
         "fields_removed": sorted(field for field, value in body.fields.items() if value is None),

@@ -30,6 +30,17 @@ def repeated_versions(api: AdminApi, record: Record) -> set[int]:
     return repeats.repeated_versions(record, values.comparer(api, record.name))
 
 
+def differing_fields(api: AdminApi, record: Record, older: int, newer: int) -> set[str] | None:
+    """Return the fields that two kept versions have with different values, or None if one cannot be decrypted."""
+    versions = {each.version: each for each in (*record.history, record.content())}
+    try:
+        old = values.decrypt_version(api, record.name, versions[older])
+        new = values.decrypt_version(api, record.name, versions[newer])
+    except NotAuthentic:
+        return None
+    return {field for field in old.keys() & new.keys() if old[field] != new[field]}
+
+
 def fields_still_delivered(api: AdminApi, record: Record) -> dict[int, tuple[str, ...]]:
     """Return, by version, the fields whose values pods still get."""
     return values.fields_still_delivered(api, record)

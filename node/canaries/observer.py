@@ -18,6 +18,7 @@ from node.canaries.replicas import ReplicaReader, Replicas
 from node.canaries.workloads import WorkloadLists, Workloads, compare
 from node.clock import Clock
 from node.delivery import policy
+from node.model import _control
 from node.rotations.census import Census, Pod
 from node.store.canary import Canary
 from node.store.records import Record
@@ -34,8 +35,8 @@ MAX_VACANCY_PAUSE_SECONDS: Final = 5.0
 """The limit while a first pod is expected. It waits only briefly for its admission (delivery/first_set.py)."""
 TIMEOUT_SECONDS: Final = 30.0
 """How long a list may take before the API server counts as unavailable."""
-DEFAULT_NAMESPACE: Final = "raftsafe"
-CONTROL_ACCOUNT: Final = "safe-control"
+DEFAULT_NAMESPACE: Final = _control.DEFAULT_NAMESPACE
+CONTROL_ACCOUNT: Final = _control.ACCOUNT
 
 
 @dataclass

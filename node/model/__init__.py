@@ -6,5 +6,5 @@ levels.py      names the storage levels; audit.py declares the audit lines
 patterns.py    generates values; durations.py and quota.py parse what users write
 pods.py        reads what a pod requests; field_reads.py and evidence.py say what it reads and proves
 kube_paths.py  builds requests to Kubernetes; paging.py and weight.py limit the size of lists
-shell.py       quotes the commands that messages suggest
+shell.py       quotes the commands that messages suggest; _control.py names safe-control's service account
 """

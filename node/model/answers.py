@@ -231,6 +231,45 @@ class Access(Attributes, frozen=True, kw_only=True):
     grants: Workloads
 
 
+class Author(Answer, frozen=True, kw_only=True):
+    """Who wrote a version."""
+
+    kind: Annotated[
+        str,
+        one_of(
+            "user",
+            "serviceaccount",
+            "safesecret",
+            "schedule",
+            "undo",
+            description="schedule: the store, in a step of a rotation. undo: a canary was undone.",
+        ),
+    ]
+    name: Annotated[
+        str, doc("The Kubernetes user name, or the SafeSecret as namespace/name. Empty if the store acted on its own.")
+    ]
+
+    @property
+    def namespace(self) -> str:
+        """The namespace of the service account that `name` names, or ""."""
+        match self.name.split(":"):
+            case ["system", "serviceaccount", namespace, _]:
+                return namespace
+        return ""
+
+
+class FieldChanges(Answer, frozen=True, kw_only=True):
+    """The names of the fields in which a version differs from the one that it replaced."""
+
+    base: Annotated[int, doc("The version that it replaced, or 0 if it is the first.")]
+    added: tuple[str, ...] = ()
+    changed: tuple[str, ...] = ()
+    removed: tuple[str, ...] = ()
+    perhaps_changed: Annotated[
+        tuple[str, ...], doc("Their size is the same, and comparing them requires permission to read the value.")
+    ] = ()
+
+
 class Version(Answer, frozen=True, kw_only=True):
     version: int
     created_ms: Time
@@ -250,6 +289,8 @@ class Version(Answer, frozen=True, kw_only=True):
     ) = UNSET
     repeated: Annotated[bool, doc("The value outside a canary has been the same since.")] | UnsetType = UNSET
     restores: Annotated[int, doc("The version that this rollback has copied, if it is kept.")] | UnsetType = UNSET
+    author: Annotated[Author, doc("Absent if it was written below storage level 15.")] | UnsetType = UNSET
+    changes: Annotated[FieldChanges, doc("Absent if the version that it replaced is not kept.")] | UnsetType = UNSET
 
 
 class History(Answer, frozen=True, kw_only=True):

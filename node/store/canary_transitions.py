@@ -19,6 +19,7 @@ from node.errors import Rejected
 from node.model.attributes import RECIPE, Attributes, merge
 from node.model.levels import Level
 from node.store import commands as c
+from node.store._authors import AUTOMATIC_UNDO
 from node.store.applier_transitions import change_for_older
 from node.store.canary import MAX_ACCOUNTS, MAX_PODS, Canary, Contents, Pause, Wave
 from node.store.outcomes import refusal
@@ -227,7 +228,14 @@ def _with_workloads(canary: Canary, command: c.Admit) -> Canary:
 
 
 def undo(
-    record: Record, why: str, t: int, index: int, limits: Limits, level: int, fallback: c.Fallback | None = None
+    record: Record,
+    why: str,
+    t: int,
+    index: int,
+    limits: Limits,
+    level: int,
+    fallback: c.Fallback | None = None,
+    author: str = AUTOMATIC_UNDO,
 ) -> Record:
     """Return the record after its canary is undone: a new version with the settled content. Raises Rejected if none
     runs.
@@ -244,7 +252,7 @@ def undo(
     if rotation is not None and had_step:
         rotation = failed_in_canary(rotation, canary.attributes, t, cleans_up=level >= Level.CHANGE_RULES)
     undone = replace(
-        record.reverted_to(settled_version, t, index, history),
+        record.reverted_to(settled_version, t, index, history, author if level >= Level.AUTHORS else ""),
         # If the secret was deleted before the canary began, it is deleted again.
         deleted=settled_version.mark == DELETED,
         attributes=canary.attributes,

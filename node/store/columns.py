@@ -33,6 +33,8 @@ RETIRED_KEY_BYTES: Final = 16
 
 Sizes = Annotated[tuple[tuple[FieldName, Count], ...], Meta(min_length=1, max_length=names.MAX_FIELDS)]
 """Name and size in bytes of each field, sorted by name."""
+FieldBits = Annotated[int, Meta(ge=0)]
+"""Some fields of a version: bit N stands for the field at position N of its Sizes."""
 Generation = Annotated[int, Meta(ge=0, le=(1 << 31) - 1)]
 """The number of a data key."""
 WriteId = Annotated[bytes, Meta(min_length=1, max_length=64)]

@@ -23,7 +23,7 @@ from node.model.attributes import KEPT, NONE
 from node.model.basic import MAX_BATCH, MAX_GRANTS, Millis
 from node.model.levels import Level
 from node.store.columns import KEEP, RETIRED_KEY_BYTES, Stored, columns, invalid_field, nest_attributes, validate
-from node.store.commands import AddKey, Batch, Command, Origin, Part, PatchMeta, Put
+from node.store.commands import AddKey, Batch, Command, Origin, Part, PatchMeta, Put, with_author
 from node.store.levels import NEWEST
 from node.store.rotation import CLEANUP, Rotation
 from sidecar.wire import names
@@ -34,12 +34,12 @@ MAX_EARLY_WRAPPED_BYTES: Final = 64
 """The size limit of a wrapped data key below level 3."""
 KINDS: Final[dict[str, type[Command]]] = {kind.__struct_config__.tag: kind for kind in get_args(Command)}
 _OPTIONAL_COLUMNS: Final = (
-    *("purpose", "removes_applier", "defect"),
+    *("purpose", "removes_applier", "defect", "author", "untouched"),
     *("if_index", "fallback", "withdraws", "released", "without_overlap", "keeps"),
 )
 """Columns that a command can do without below their level. Without `purpose`, an edit of both versions restarts the
-canary. Without `defect`, the leader undoes it. Without `keeps`, the history drops its oldest version. Without the
-others, an applier works as in 0.4.0."""
+canary. Without `defect`, the leader undoes it. Without `keeps`, the history drops its oldest version. Without
+`author` and `untouched`, the history says less. Without the others, an applier works as in 0.4.0."""
 _ORIGIN_KEYS: Final = Origin.__required_keys__
 
 
@@ -92,6 +92,8 @@ def encode(command: Command, level: int = Level.FIRST) -> bytes:
     except (UnicodeEncodeError, OverflowError):
         raise Rejected("the command has text that is not valid Unicode, or a number that is too large") from None
     if len(packed) > MAX_COMMAND_BYTES:
+        if isinstance(command, Batch) and any(isinstance(put, Put) and put.author for put in command.changes):
+            return encode(with_author(command, ""), level)  # no write is refused because of its author
         raise Rejected(
             f"the batch has more than {MAX_COMMAND_BYTES} bytes",
             code="too_large",

@@ -10,7 +10,7 @@ import re
 from typing import Annotated, ClassVar, Final, Literal, TypeAlias, TypedDict, TypeVar
 
 from msgspec import Meta
-from msgspec.structs import force_setattr
+from msgspec.structs import force_setattr, replace
 
 from node.clock import Clock
 from node.errors import Rejected
@@ -18,6 +18,7 @@ from node.model.attributes import KEPT, NONE, WINDOW_KEPT, Attributes, merge
 from node.model.basic import LINE, MAX_BATCH, MAX_GRANTS, MAX_WHY, Count, Grants, Millis, Name, Positive, Why, since
 from node.model.levels import Level
 from node.model.quota import MAX_LIMITS, Limit, Resource, Scope
+from node.store._authors import NODE_PREFIX, Author
 from node.store.applier import Cause
 from node.store.canary import (
     OVER,
@@ -29,7 +30,7 @@ from node.store.canary import (
     Skipped,
     Wave,
 )
-from node.store.columns import Generation, Sealed, Sizes, Stored, Wrapped, WriteId
+from node.store.columns import FieldBits, Generation, Sealed, Sizes, Stored, Wrapped, WriteId
 from node.store.rotation import Rotation
 from sidecar.wire import names
 
@@ -70,7 +71,7 @@ def time_ms(origin: Origin) -> int:
 
 def node_origin(clock: Clock, node: str) -> Origin:
     """Return the origin of a command that a node proposes on its own."""
-    return new_origin(clock, f"node {node}")
+    return new_origin(clock, NODE_PREFIX + node)
 
 
 def one_line(text: str) -> str:
@@ -150,6 +151,10 @@ class Put(_Named, frozen=True, kw_only=True, omit_defaults=True, tag="put"):
     """The last version with another value, which leaves the history only after all others; 0 for none."""
     pause: Annotated[bool, since(Level.PAUSES)] = False
     """The canary stops at its first pods, until a Resume."""
+    author: Annotated[Author, since(Level.AUTHORS)] = ""
+    """The author, if that is not the actor: a SafeSecret, or whoever wrote the version in a backup."""
+    untouched: Annotated[FieldBits, since(Level.AUTHORS)] = 0
+    """The fields that a patch has copied from the version `if_version`."""
 
     def __post_init__(self) -> None:
         """Reject contradictory options, and sort fields and grants. The conditions skip the work for the common put."""
@@ -394,6 +399,12 @@ _Kind = TypeVar("_Kind", bound=Command)
 def parts_of(command: _Kind | Batch) -> tuple[_Kind | Part, ...]:
     """Return the changes of a batch, or any other command by itself."""
     return command.changes if isinstance(command, Batch) else (command,)
+
+
+def with_author(batch: Batch, author: str) -> Batch:
+    """Return the batch with this author in all its puts."""
+    changes = tuple(replace(change, author=author) if isinstance(change, Put) else change for change in batch.changes)
+    return replace(batch, changes=changes)
 
 
 def _sorted_fields(fields: tuple[tuple[str, int], ...]) -> tuple[tuple[str, int], ...]:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import sys
+
 from msgspec.structs import replace
 
 from node.model.attributes import NONE, Attributes, merge
 from node.model.basic import Mark
 from node.model.levels import Level
+from node.store import _authors
 from node.store import canary_transitions as canaries
 from node.store import commands as c
 from node.store import rotation_transitions as rotations
@@ -40,7 +43,9 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
     # A new secret gets no canary, because it has no version that the other pods could keep.
     if command.canary and old is not None:
         if canaries.must_undo_first(old, command, attributes, level):
-            old = canaries.undo(old, "", command.t, index, limits, level, command.fallback)
+            old = canaries.undo(
+                old, "", command.t, index, limits, level, command.fallback, _authors.of_undo(command.actor)
+            )
         canary = canaries.begin(old, command, index, level)
     keeps_grants = command.grants is None
     return Record(
@@ -67,6 +72,8 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
         open_grants=level >= Level.MARKS and keeps_grants and (old is None or old.open_grants),
         rotation=rotation,
         revoked=old.revoked if old is not None and keeps_grants else (),
+        author=_author(command, level),
+        untouched=command.untouched,
     )
 
 
@@ -75,6 +82,15 @@ def check_grant_count(name: str, count: int, before: int, limits: Limits) -> Non
     if count > max(limits.grants, before):
         message = f"{name} would have more than {limits.grants} grants"
         raise refusal("too_large", message, "use * for the service account, or revoke some")
+
+
+def _author(command: c.Put, level: int) -> str:
+    """Return the author of the new version. One from a backup keeps the author that it had there, or has none."""
+    if level < Level.AUTHORS:
+        return ""
+    if command.author or command.restored_ms:
+        return sys.intern(command.author)
+    return _authors.of_write(command.actor)
 
 
 def _grants(old: Record | None, command: c.Put, limits: Limits) -> tuple[str, ...]:

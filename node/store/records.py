@@ -20,9 +20,10 @@ from msgspec.structs import force_setattr, replace
 from node.model.attributes import Attributes
 from node.model.basic import Count, Grant, Mark, Millis, Name, Positive, since
 from node.model.levels import Level
+from node.store._authors import Author
 from node.store.applier import Applying
 from node.store.canary import Canary, Skipped
-from node.store.columns import Sealed, Sizes, Stored, WriteId
+from node.store.columns import FieldBits, Sealed, Sizes, Stored, WriteId
 from node.store.rotation import CLEANUP, NO_RECIPE, Recipe, Rotation, fit_rotation
 from sidecar.wire._sentences import WHY_NOT_KEPT
 
@@ -119,6 +120,8 @@ class Version(Stored, frozen=True):
     """The version in which its canary continued, or 0."""
     weight: int = 0
     """Bytes counted against `Limits.stored_bytes`. Always computed, never stored."""
+    author: Annotated[Author, since(Level.AUTHORS)] = ""
+    untouched: Annotated[FieldBits, since(Level.AUTHORS)] = 0
 
     def __post_init__(self) -> None:
         """Compute `weight`, including the saved access and rotation settings."""
@@ -184,6 +187,10 @@ class Record(Stored, frozen=True):
     the store was "recovered" from one node."""
     weight: int = 0
     """Bytes counted against `Limits.stored_bytes`, history included. Always computed, never stored."""
+    author: Annotated[Author, since(Level.AUTHORS)] = ""
+    """Who wrote the current version."""
+    untouched: Annotated[FieldBits, since(Level.AUTHORS)] = 0
+    """The fields that a patch has copied from the previous version. It depends on no value."""
 
     def __post_init__(self) -> None:
         """Compute `weight`."""
@@ -200,7 +207,7 @@ class Record(Stored, frozen=True):
         """Return the current content as a Version, which is the form that the history uses."""
         written = self.version, self.written_ms, self.fields, self.generation, self.write_id, self.sealed
         # None is for `access`, which is saved only when a restore replaces the version.
-        return Version(*written, self.mark, None, recipe)
+        return Version(*written, self.mark, None, recipe, author=self.author, untouched=self.untouched)
 
     @property
     def recipe(self) -> Recipe:
@@ -230,7 +237,7 @@ class Record(Stored, frozen=True):
         """Return an older version, or None if it is not in the history."""
         return next((old for old in self.history if old.version == version), None)
 
-    def reverted_to(self, old: Version, t: int, index: int, history: tuple[Version, ...]) -> Record:
+    def reverted_to(self, old: Version, t: int, index: int, history: tuple[Version, ...], author: str = "") -> Record:
         """Return the secret with the content of `old` as a new version for all pods, written at the time `t`."""
         return replace(
             self,
@@ -246,6 +253,8 @@ class Record(Stored, frozen=True):
             canary=None,
             mark="",
             skipped=(),
+            author=author,
+            untouched=0,
         )
 
     @property
@@ -408,6 +417,8 @@ class Record(Stored, frozen=True):
             kept=None,
             kept_trial=None,
             mark=old.mark,
+            author=old.author,
+            untouched=old.untouched,
             rotation=fit_rotation(kept.rotation, kept.attributes, old.created_ms),
         )
 

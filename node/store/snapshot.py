@@ -161,6 +161,7 @@ def estimate(state: State) -> int:
     )
     size = (
         state.weight
+        + state.author_bytes
         + state.tombstone_chars
         + kept_bytes
         + row_bytes
@@ -279,7 +280,9 @@ def _nest_stored_attributes(values: dict[str, Any]) -> None:
 
 
 def _intern_strings(values: dict[str, Any]) -> None:
-    """Intern grants and field names in place, because most secrets share them. Raises Fatal if they are malformed."""
+    """Intern authors, grants and field names in place, because most secrets share them. Raises Fatal if malformed."""
+    if isinstance(values.get("author"), str):
+        values["author"] = sys.intern(values["author"])
     try:
         if "grants" in values:
             values["grants"] = grants = tuple(map(sys.intern, values["grants"]))

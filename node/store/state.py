@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from node.model.levels import Level
 from node.store.levels import RELEASES
@@ -16,6 +16,8 @@ from node.store.records import Record
 from node.store.sorted_names import SortedNames
 
 Page: TypeAlias = list[Record]
+_AUTHOR_OVERHEAD_BYTES: Final = 12
+"""The header of an author's string in a snapshot, and the column `untouched`."""
 
 
 class AnsweredRequests:
@@ -74,12 +76,17 @@ class AnsweredRequests:
         return zip(list(self._indexes), list(self._rids), list(self._results.values()), strict=True)
 
 
+def _author_bytes(record: Record) -> int:
+    authors = record.author + "".join([old.author for old in record.history])
+    return len(authors.encode()) + _AUTHOR_OVERHEAD_BYTES * (len(record.history) + 1)
+
+
 class State:
     """The mutable state of one Store. The records in it are immutable."""
 
     __slots__ = (
-        "answered", "canaries", "floor", "index", "keys", "level", "live", "names", "quotas", "records", "release",
-        "rotations", "skipped", "tombstone_chars", "tombstones", "usage", "weight", "with_applier",
+        "answered", "author_bytes", "canaries", "floor", "index", "keys", "level", "live", "names", "quotas", "records",
+        "release", "rotations", "skipped", "tombstone_chars", "tombstones", "usage", "weight", "with_applier",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -112,6 +119,8 @@ class State:
         self.answered = AnsweredRequests()
         self.weight = 0
         """The sum of the weights of all records."""
+        self.author_bytes = 0
+        """What the authors of all versions add to a snapshot, at most. No weight includes them."""
         self.live = 0
         """The number of records that are not deleted."""
         self.quotas: Quotas = {}
@@ -139,6 +148,7 @@ class State:
                 self._pop_tombstone(record.name)
         else:
             self.weight -= old.weight
+            self.author_bytes -= _author_bytes(old)
             self.live -= not old.deleted
             self.skipped -= len(old.skipped)
             if old.canary is not None or old.rotation is not None:
@@ -156,6 +166,7 @@ class State:
         namespace = namespace_of(record.name)
         self.usage[namespace] = self.usage.get(namespace, NO_USAGE).after(old, record)
         self.weight += record.weight
+        self.author_bytes += _author_bytes(record)
         self.live += not record.deleted
         self.skipped += len(record.skipped)
 
@@ -174,6 +185,7 @@ class State:
         if (remaining := self.usage.pop(namespace).after(old, None)).secrets:
             self.usage[namespace] = remaining
         self.weight -= old.weight
+        self.author_bytes -= _author_bytes(old)
         self.live -= not old.deleted
         self.add_tombstone(name, old.version)
         while len(self.tombstones) > max_tombstones:

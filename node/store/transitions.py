@@ -23,11 +23,11 @@ from msgspec.structs import replace
 from node.errors import Rejected
 from node.model.attributes import NONE, merge
 from node.model.levels import Level
+from node.store import _authors, effects, quotas
 from node.store import applier_transitions as appliers
 from node.store import canary_transitions as canaries
 from node.store import commands as c
 from node.store import defect_transitions as defects
-from node.store import effects, quotas
 from node.store import rotation_transitions as rotations
 from node.store.key_transitions import add_key, check_not_retired, replace_key, reseal
 from node.store.outcomes import Outcome, encode_refusal, encode_success, refusal
@@ -347,7 +347,8 @@ def _record_after_guarded(
         return canaries.resume(record, command.t, index)
     if isinstance(command, c.Undo):
         _check_still_current(state, command)
-        return canaries.undo(record, command.why, command.t, index, limits, level, command.fallback)
+        author = _authors.of_undo(command.actor)
+        return canaries.undo(record, command.why, command.t, index, limits, level, command.fallback, author)
     return _roll_back(record, command, index, limits, level)
 
 
@@ -480,7 +481,8 @@ def _roll_back(record: Record, command: c.Rollback, index: int, limits: Limits, 
         message = f"{record.name} has no version {command.to} any more"
         raise refusal("not_found", message, f"older versions that are kept: {kept}")
     history = make_room(history_after(record, level), limits.history, command.keeps)
-    reverted = record.reverted_to(old, command.t, index, trim_history(history, limits))
+    author = _authors.of_write(command.actor) if level >= Level.AUTHORS else ""
+    reverted = record.reverted_to(old, command.t, index, trim_history(history, limits), author)
     if command.with_grants:
         # `access` has the grants and attributes that were saved when a restore replaced this version.
         if old.access is None:

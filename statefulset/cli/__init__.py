@@ -9,7 +9,7 @@ audit/          verifies the chains of audit logs
 group.py        lists the commands; run.py turns a result or an error into an exit code
 parsing.py      keeps arguments out of errors; habits.py and spellings.py accept other spellings
 options.py      defines shared options, and creates the client; arguments.py has the shared parameter types
-printing.py     prints tables and errors; effects.py reports what a write did
+printing.py     prints tables and errors; effects.py reports what a write did; _history_columns.py words a history
 batches.py      sends the secrets of an apply; sealing.py encrypts values for Git
 backup_file.py  reads and writes backups; recovery.py handles their keys
 """

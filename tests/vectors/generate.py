@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any
 
 from node.store import commands
-from node.store.canary import FirstPod
 from node.store.levels import NEWEST
 from statefulset.dev.harness import DevCluster, Options
 
@@ -26,38 +25,30 @@ YEAR_2100_MS = 4_102_444_800_000
 def command_stories() -> dict[str, CommandRecorder]:
     """Apply the level's new commands and fields, including each rejection. Each story has its own store."""
     log = CommandRecorder()
-
-    def admit(wave: int = 1, **fields: Any) -> None:
-        log.apply(commands.Admit, name="demo/db", index=log.store.get("demo/db").index, wave=wave, **fields)
-
-    log.apply(commands.Put, **put_fields("db", canary=True, pause=True))  # a first version has no canary
-    log.apply(commands.Resume, name="demo/db")  # rejected
-    log.apply(commands.Put, **put_fields("db", canary=True, pause=True))
-    admit(pod="demo/web-1")
-    admit(pod="demo/web-2")
-    admit(first_pods=(FirstPod("demo/Deployment/api", "demo/api", 1, evict="api-1", steps=1),))
-    admit(2, bound=1)  # rejected
-    admit(account="demo/api", restart_stage="first")  # rejected
-    log.apply(commands.Put, **put_fields("db", canary=True, purpose="join"))
-    admit(3)  # rejected
-    log.apply(commands.Resume, name="demo/db", if_version=2)  # rejected
-    log.apply(commands.Resume, name="demo/db", if_version=3)
-    log.apply(commands.Resume, name="demo/db")  # rejected
-    admit(2, bound=1)
-    log.apply(commands.Put, **put_fields("db", canary=True, pause=True))  # undoes the wider canary first
-    admit(4)
-    return {"pauses": log}
+    log.apply(commands.Put, **put_fields("db"), actor="system:serviceaccount:demo:ci")
+    log.apply(commands.Put, **put_fields("db", canary=True))  # by a node
+    log.apply(commands.Undo, name="demo/db")
+    log.apply(commands.Put, **put_fields("db", canary=True, untouched=1), actor="writer")
+    log.apply(commands.Undo, name="demo/db", actor="operator")
+    log.apply(commands.Rollback, name="demo/db", to=1, actor="\N{KEY}" * 100)  # it is shortened
+    log.apply(commands.Put, **put_fields("db", canary=True, defect="test"), actor="writer")
+    changes = [
+        put_fields("declared", author="safesecret:"),
+        put_fields("restored", restore=True, restored_ms=1, author="user:writer"),
+        put_fields("restored-without-author", restore=True, restored_ms=1),
+    ]
+    log.apply(commands.Batch, expect=tuple((put["name"], 0) for put in changes), changes=changes)
+    return {"authors": log}
 
 
 def use_newest_level(node: NodeRecorder, prefix: str) -> None:
     """Store what the level adds. This runs before and after the snapshot, each time with another prefix for names."""
-    for ending in ("paused", "resumed", "undone"):
-        name = f"demo/{prefix}-{ending}"
-        node.put(name, b"test, settled", grants=["demo/web"])
-        node.put(name, b"test, on trial", canary=True, pause=True)
-    node.request("PATCH", f"/v1/secrets/demo/{prefix}-resumed", {"resume": True})
-    node.request("DELETE", f"/v1/secrets/demo/{prefix}-resumed")  # or its canary would end while it is recorded
-    node.request("POST", f"/v1/secrets/demo/{prefix}-undone/undo", {"why": "test", "if_version": 2})
+    name = f"demo/{prefix}-authors"
+    node.put(name, b"test, settled", grants=["demo/web"])
+    node.purge_and_restore(name)
+    node.request("PATCH", f"/v1/secrets/{name}", {"fields": {"empty": ""}})
+    node.put(name, b"test, on trial", canary=True, pause=True)
+    node.request("POST", f"/v1/secrets/{name}/undo", {"why": "test"})
 
 
 def put_fields(name: str, **more: Any) -> dict[str, Any]:

@@ -18,7 +18,7 @@ from node.model.answers_changes import Written
 from node.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX
 from node.model.field_changes import Reading
 from statefulset import output
-from statefulset.cli import answers, effects, options, parsing, printing
+from statefulset.cli import _history_columns, answers, effects, options, parsing, printing
 from statefulset.cli.advice import cluster_notes
 from statefulset.client.decoding import to_json
 from statefulset.client.errors import REFUSED, ClientError
@@ -39,7 +39,10 @@ OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute
 @printing.headers_option
 @options.json_and_timeout
 def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -> None:
-    """List the kept versions of a secret, newest first, with their times and fields.
+    """List the kept versions of a secret, newest first, with who wrote each and which fields it changed.
+
+    Unless you may reveal the secret, a field that was written again with the same size is "perhaps changed". A dash
+    means that the store has not recorded the author, or has not kept the version before.
 
     With --pods it queries every node and shows whether any pod still uses an older version, so that you know when an
     old password can be disabled. With a kubeconfig it also checks which pods exist. Pods that were lost with a member
@@ -66,13 +69,15 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
             (
                 str(version.version),
                 output.when(version.created_ms),
+                _history_columns.describe_author(version),
+                _history_columns.describe_changes(version),
                 answers.describe_fields(version),
                 _describe_state(position, version, answer.data),
                 *([] if usage is None else [_describe_pods(usage, version.version)]),
             )
             for position, version in enumerate(versions)
         ]
-        head = ("VERSION", "SINCE", "FIELDS", "STATE", *([] if usage is None else ["PODS"]))
+        head = ("VERSION", "SINCE", "AUTHOR", "CHANGES", "FIELDS", "STATE", *([] if usage is None else ["PODS"]))
         printing.table(head, rows)
         if usage is not None:
             printing.caption(_describe_older_versions(usage))

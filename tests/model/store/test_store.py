@@ -305,8 +305,26 @@ class NewestStoreMachine(StoreMachine):
 
     level = NEWEST
 
+    def __init__(self) -> None:
+        super().__init__()
+        self.authors: dict[tuple[str, int], str] = {}
+
+    def common(self, t: int) -> dict[str, Any]:
+        return super().common(t) | {"actor": f"writer {len(self.sent)}"}
+
     def compare(self, command: c.Command, answer: dict[str, Any]) -> None:
+        """A version has the author of the command that made it, for as long as it is kept."""
         self.model.secrets = shown(self.store)
+        for record in self.store.list(limit=1000):
+            for version in (*record.history, record):
+                key = (record.name, version.version)
+                if key not in self.authors:
+                    kind, _, name = version.author.partition(":")
+                    assert name == command.actor
+                    if previous := record.find(version.version - 1):
+                        assert kind == ("undo" if previous.mark == "undone" else "user")
+                    self.authors[key] = version.author
+                assert version.author == self.authors[key]
 
     @precondition(filled)
     @rule(

@@ -1,7 +1,7 @@
 """Runs the commands of docs/tutorial.md verbatim against the README's `safe dev`, and checks their output.
 
 In each block after the marker, a line that begins with `$ ` runs in bash. The lines that follow it must match its
-combined standard output and error, apart from ports and the numbers of pods. `...` stands for any lines but warnings.
+combined standard output and error, apart from ports, times and pod numbers. `...` stands for any lines but warnings.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from .pages import steps
 from .patience import PATIENCE, poll
 
 ROOT = Path(__file__).parents[3]
-VARYING = re.compile(r"(?<=\bweb-)\d|(?<=127\.0\.0\.1:)\d+")
+VARYING = re.compile(r"(?<=\bweb-)\d|(?<=127\.0\.0\.1:)\d+|[\d-]{10}T[\d:]{8}Z")
 PODS = {"web-1", "web-2", "web-3"}
 
 

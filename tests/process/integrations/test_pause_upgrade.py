@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from node.model.evidence import MIN_WAVE_SECONDS
-from node.model.levels import Level
+from node.store.levels import NEWEST
 from statefulset import installation
 
 from ...checkout import ROOT
@@ -92,7 +92,7 @@ def test_store_refuses_a_pause_until_it_can_keep_it(old, tmp_path):
         assert store.typed(old, "get", NAME, "--reveal").out == "old"
 
         store.move(store.names, NEW, SAFE_LEVEL_AFTER="1")
-        store.wait_level(Level.PAUSES)
+        store.wait_level(NEWEST)
         store.assert_refused(old, store.servers(), 2, "")
         for name in (NAME, "demo/unused"):
             store.typed(NEW, "put", name, stdin=b"old")

@@ -7,7 +7,9 @@ import msgspec
 from .pods import SLOTS, Fields, Login, login_of
 from .world import World
 
-INCIDENTAL = frozenset({"index", "waves", "write_id", "sealed", "weight", "history", "generation", "fields"})
+INCIDENTAL = frozenset(
+    {"index", "waves", "write_id", "sealed", "weight", "history", "generation", "fields", "author", "untouched"}
+)
 VERSION_NUMBERS = frozenset({"version", "before", "confirmed", "released"})
 
 

@@ -69,6 +69,8 @@ async def test_no_response_names_a_pod_of_another_namespace(shared):
 )
 async def test_list_permission_reveals_all_pods(shared, right):
     shared.node.authorizer.rights[TEAM].add(right)
+    for_the_rest_of_the_history = {("get", "safesecrets/value", "payments", "db"), ("list", "safesecrets", "ops", "")}
+    shared.node.authorizer.rights[TEAM] |= for_the_rest_of_the_history
     for path in PATHS:
         assert (await seen(shared, path)).body == (await shared.call("GET", path)).body
 

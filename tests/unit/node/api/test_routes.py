@@ -16,7 +16,7 @@ from node.api.middleware import UNKNOWN_ROUTE, router
 from node.api.openapi import document
 from node.backup.header import RECOVERY_KEY
 from node.model import routes
-from node.model.routes import BY_ACTION, GET_VALUE, ROUTES, UPDATE_GRANT, Need, Route
+from node.model.routes import BY_ACTION, GET_VALUE, LIST_SIDECARS, ROUTES, UPDATE_GRANT, Need, Route
 from node.tokens.reviews import Right
 
 DOCUMENT = document()
@@ -95,12 +95,14 @@ async def test_handler_checks_exactly_its_declared_permissions(api, route: Route
         ), answer.body
     if route.action == "secret.rollback":
         await api.call("POST", path, {"to": 1, "with_grants": True})
+    needs = [*route.needs, *route.asks]
     if route.action == "secret.history":
+        needs.append(LIST_SIDECARS)  # it only reveals the name of the author, which is of another namespace
         await api.call("GET", f"{path}?compare=true")
     if route.action == "secret.apply":
         await api.call("POST", f"{path}?dry_run=true", body)
     asked = {(right.verb, right.what) for right in api.node.authorizer.asked}
-    assert asked == {(need.verb, auth.right_of(need, "a/b", "").what) for need in (*route.needs, *route.asks)}
+    assert asked == {(need.verb, auth.right_of(need, "a/b", "").what) for need in needs}
 
 
 @EVERY

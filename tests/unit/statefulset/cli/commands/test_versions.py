@@ -6,6 +6,7 @@ import base64
 import json
 import os
 import pty
+import re
 import subprocess
 import sys
 import time
@@ -186,11 +187,11 @@ def test_rollback_restores_a_version_from_the_history(safe, server):
     assert safe("history", "a/b").code == 1
     for number in (1, 2, 3):
         safe("put", "a/b", stdin=b"v" * number)
-    lines = [line.split() for line in safe("history", "a/b").text.splitlines()]
+    lines = [re.split(" {2,}", line) for line in safe("history", "a/b").text.splitlines()]
     assert [(line[0], line[2:]) for line in lines[1:]] == [
-        ("3", ["value", "(3", "bytes)", "current"]),
-        ("2", ["value", "(2", "bytes)", "kept"]),
-        ("1", ["value", "(1", "byte)", "kept"]),
+        ("3", ["service account ops/admin", "changed value", "value (3 bytes)", "current"]),
+        ("2", ["service account ops/admin", "changed value", "value (2 bytes)", "kept"]),
+        ("1", ["service account ops/admin", "added value", "value (1 byte)", "kept"]),
     ]
     assert safe("rollback", "a/b").text == "a/b is at version 4, with the fields of version 3\n".replace("3", "2", 1)
     assert server.node.value("a/b") == {"value": b"vv"}
