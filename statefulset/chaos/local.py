@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
+from node.model import routes
 from statefulset.chaos import assignments, reader
 from statefulset.chaos.links import LinkedCluster
 from statefulset.chaos.logs import ReaderLog, json_lines, reader_logs
@@ -101,6 +102,7 @@ class _LocalRun:
             writer.start()
         try:
             for kill in scheduled(kills, self._settings.duration):
+                self._record.note_leader(self._cluster.ask(routes.STATUS).values(), kill.pods)
                 (self._partition if self._settings.part else self._kill)(kill)
         finally:
             for writer in self._writers:

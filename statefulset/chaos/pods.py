@@ -19,6 +19,7 @@ from typing import Final
 
 from node.model import kube_paths, routes
 from node.model._documents import MutableDocument
+from node.model.answers_cluster import Status
 from statefulset import DOCS, output
 from statefulset.chaos import assignments, permissions, resources, target
 from statefulset.chaos.logs import ReaderLog, WriterLog, has_gap, reader_logs, writer_log
@@ -29,7 +30,7 @@ from statefulset.chaos.schedule import scheduled
 from statefulset.chaos.target import StoreTarget, TargetError
 from statefulset.chaos.verdict import RunRecord
 from statefulset.chaos.writer import WRITE_TIMEOUT_SECONDS, versions
-from statefulset.client import tunnel
+from statefulset.client import merge, tunnel
 from statefulset.client.connection import ClusterOptions
 from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError, Tolerating
 from statefulset.client.http import Client
@@ -49,6 +50,7 @@ FORCED_GRACE_PERIOD_SECONDS: Final = 1
 """The grace period with --force. With 0, the API server would remove the pod at once, and the kubelet would use the
 longer period in its spec (kubernetes/pkg/kubelet/pod_workers.go).
 """
+_STATUS_TIMEOUT_SECONDS: Final = 2.0
 API_TIMEOUT_SECONDS: Final = 30.0
 """How long to retry a request while the API server is unavailable."""
 DELIVERY_TIMEOUT_SECONDS: Final = 60.0
@@ -107,6 +109,7 @@ class ClusterRun:
         self._path = path
         self._as_writer = ClusterOptions(user.context, store.namespace, f"{workspace.namespace}/{WRITER}", True)
         """The options for connecting to the store as the writer's service account."""
+        self._as_user = ClusterOptions(user.context, store.namespace, explicit=True)
         self._namespace = RunNamespace(user.api, workspace)
         self._pods = kube_paths.PODS.within(store.namespace)
         """The API path of the store's pods."""
@@ -274,6 +277,7 @@ class ClusterRun:
             return False
         uids = {name: uid for name, (uid, _) in self._nodes_seen.items() if name in kill.pods}
         self._progress(f"deleting {', '.join(kill.pods)}{' by force' if self._settings.force else ''}")
+        self._record.note_leader(self._statuses(), kill.pods)
         self._record.kills.append((self._now(), kill.pods))
         grace = FORCED_GRACE_PERIOD_SECONDS if self._settings.force else None
         for name, uid in uids.items():
@@ -356,6 +360,16 @@ class ClusterRun:
         if not late:
             self._record.problems += gaps
         return ", ".join(late)
+
+    def _statuses(self) -> list[Status]:
+        """Ask the store nodes as the user, because the writer has rights only in its namespace."""
+        try:
+            with Client(tunnel.connect(self._path, self._as_user), _STATUS_TIMEOUT_SECONDS) as client:
+                answers, _ = merge.split(client.get_each(routes.STATUS))
+        except ClientError as error:
+            self._progress(f"the leader is unknown: {error.message}")
+            return []
+        return [answer.data for answer in answers]
 
     @contextmanager
     def _client(self) -> Iterator[Client]:

@@ -16,6 +16,7 @@ from statefulset.chaos.verdict import Report, RunRecord
 
 MAX_PRINTED_VIOLATIONS: Final = 12
 HEAD: Final = ("PHASE", "SECONDS", "WRITES", "SLOWEST WRITE", "LAG P99", "LAG WORST")
+_LEADER_LABELS: Final = {True: " (hit the leader)", False: " (followers only)", None: ""}
 SLOTS: Final = 120
 """The number of bars in the chart."""
 # Vertical positions in pixels: the top and the base of the bars, the row of errors, and the bottom of the chart.
@@ -57,14 +58,14 @@ def phases(report: Report) -> tuple[tuple[str, ...], list[tuple[str, ...]]]:
     """Return the header and the rows of the table of phases."""
     return HEAD, [
         (
-            phase.name,
+            phase.name + _LEADER_LABELS[report.hit_leader.get(number)],
             f"{phase.end - phase.begin:.1f}",
             str(phase.writes),
             f"{phase.slowest:.3f} s",
             f"{lags.p99(phase.lags):.3f} s",
             f"{lags.worst(phase.lags):.3f} s",
         )
-        for phase in report.phases
+        for number, phase in enumerate(report.phases)
     ]
 
 

@@ -6,9 +6,10 @@ A run with too few writes, reads or kills does not pass.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from node.model.answers_cluster import Status
 from statefulset import output
 from statefulset.chaos import lags
 from statefulset.chaos.history import Ack, final_version_errors, version_errors
@@ -53,6 +54,16 @@ class RunRecord:
     """What the reader saw in the files of each pod."""
     problems: list[str] = dataclasses.field(default_factory=list)
     """Other failures, such as an unexpected exit."""
+    hit_leader: dict[int, bool] = dataclasses.field(default_factory=dict)
+    """Whether each kill included the leader, if that is known. Kills are numbered from 1, like their phases."""
+
+    def note_leader(self, statuses: Iterable[Status], pods: Sequence[str]) -> None:
+        """Record whether the next kill, which takes these pods, includes the leader."""
+        # A former leader may not have noticed its successor yet, so the highest term decides.
+        leaders = [(status.term, status.leader) for status in statuses if status.leader]
+        if leaders:
+            _, leader = max(leaders)
+            self.hit_leader[len(self.kills) + 1] = leader in pods
 
     @property
     def counted(self) -> list[Ack]:
@@ -69,6 +80,8 @@ class Report:
     """One line for each violation. The run passed if there are none."""
     phases: tuple[Phase, ...]
     figures: Mapping[str, Any]
+    hit_leader: Mapping[int, bool] = dataclasses.field(default_factory=dict)
+    """Whether the fault that began a phase hit the leader, by the index in `phases`."""
 
     def as_json(self) -> dict[str, Any]:
         phases = [
@@ -79,8 +92,9 @@ class Report:
                 "slowest_write_s": round(phase.slowest, 3),
                 "lag_p99_s": round(lags.p99(phase.lags), 3),
                 "lag_worst_s": round(lags.worst(phase.lags), 3),
+                "hit_leader": self.hit_leader.get(number),
             }
-            for phase in self.phases
+            for number, phase in enumerate(self.phases)
         ]
         ok = not self.wrong
         return {"ok": ok, "seed": self.seed, "wrong": list(self.wrong), **self.figures, "phases": phases}
@@ -107,7 +121,8 @@ def judge(run: RunRecord) -> Report:
     wrong += lags.broken_promises(phases, phases[0])
     if run.quorum:
         wrong += [f"a write failed: {line}" for _, line in run.failed]
-    return Report(run.seed, (*wrong, *_insufficient_activity(run)), tuple(phases), _figures(run, phases, len(lost)))
+    wrong += _insufficient_activity(run)
+    return Report(run.seed, tuple(wrong), tuple(phases), _figures(run, phases, len(lost)), run.hit_leader)
 
 
 def _insufficient_activity(run: RunRecord) -> list[str]:

@@ -11,6 +11,8 @@ from statefulset.chaos.logs import ReaderLog
 from statefulset.chaos.report import lines
 from statefulset.chaos.verdict import RunRecord, judge
 
+from ..doctor.healthy import status
+
 
 def clean() -> RunRecord:
     """Twenty seconds, a write a second, each in place 0.1 s later in two pods, two kills."""
@@ -30,6 +32,20 @@ def test_a_clean_run_passes_with_its_figures() -> None:
     assert figures["ok"] and figures["seed"] == 7 and figures["deliveries"] == 38
     assert figures["lag_worst_s"] == pytest.approx(0.1)
     assert "passed" in list(lines(report, "again"))[-1]
+
+
+def test_the_report_says_which_kill_hit_the_leader() -> None:
+    run = clean()
+    kills = run.kills
+    run.kills = []
+    for at, pods in kills:
+        run.note_leader([status(leader="safe-1", term=2), status(leader="safe-0", term=3), status(leader=None)], pods)
+        run.kills.append((at, pods))
+    report = judge(run)
+    table = next(lines(report, "again"))
+    assert "killed: safe-1 (followers only)" in table
+    assert "killed: safe-0, safe-2 (hit the leader)" in table
+    assert [phase["hit_leader"] for phase in report.as_json()["phases"]] == [None, False, True]
 
 
 def violated(run: RunRecord) -> None:
