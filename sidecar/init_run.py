@@ -21,6 +21,8 @@ def after_write(update: FilesUpdate, inventory: Inventory, writes: WriteSchedule
         return Log(f"waiting for {inventory.describe_missing()}")
     if writes.dropped or not inventory.complete:
         return None  # a rendered file is missing, and its secret may still be granted
+    if not inventory.held:
+        return Exit(0, "this pod has no secret: check its serviceAccountName and its grants")
     return Exit(0, f"{counted(len(inventory.held), 'secret')} in place")
 
 

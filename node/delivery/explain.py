@@ -15,6 +15,7 @@ from node.delivery.hub import Hub
 from node.delivery.receipts import why_left_out
 from node.delivery.volume_budget import VolumeBudget
 from node.model.answers import Verdict
+from node.model.grants import account_first, accounts_beside
 from node.store.records import Record
 from node.store.store import Store
 from sidecar.wire import reasons
@@ -77,6 +78,8 @@ def _verdict(name: str, record: Record | None, namespace: str, serviceaccount: s
     hint = reasons.REMEDIES[remedy].format(name=name, workload=workload) if code else ""
     if remedy == reasons.NOT_GRANTED:
         hint = reasons.grant_remedy(name, workload, hint)
+        if record is not None and serviceaccount == "default":
+            hint = _with_forgotten_account(record, namespace, hint)
     grants = () if record is None else record.grants
     rule = next((grant for grant in policy.matching_grants(namespace, serviceaccount) if grant in grants), "")
     return Verdict(
@@ -89,6 +92,14 @@ def _verdict(name: str, record: Record | None, namespace: str, serviceaccount: s
         detail=f"there is no secret {name}" if record is None else _detail(record, rule, code),
         hint=hint,
     )
+
+
+def _with_forgotten_account(record: Record, namespace: str, hint: str) -> str:
+    """A pod runs as `default` if its template lacks serviceAccountName. A grant to that reaches every such pod."""
+    if not record.name.startswith(f"{namespace}/"):
+        # The hint becomes an Event, whose readers must not learn another namespace's grants.
+        return f"check that the pod template sets serviceAccountName; otherwise {hint}"
+    return account_first(accounts_beside(record.grants, f"{namespace}/default", record.attributes.applier), hint)
 
 
 def _detail(record: Record, rule: str, code: str) -> str:

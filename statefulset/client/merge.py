@@ -106,6 +106,13 @@ def missing_secrets(receipt: Sidecar) -> list[str]:
     return sorted({*receipt.want, *(receipt.missing or ())} - set(receipt.optional) - receipt.placed.keys())
 
 
+def has_no_secret(receipt: Sidecar) -> bool:
+    """Return whether a pod asks for whatever it is granted, and has got nothing."""
+    names_some = receipt.want or receipt.named or receipt.missing
+    has_other_cause = receipt.error or receipt.former or receipt.left_out
+    return not (receipt.placed or names_some or has_other_cause)
+
+
 def absent_optional_secrets(receipt: Sidecar) -> list[str]:
     """Return the secrets that a pod runs without. That is a problem only if one exists, and is not granted to it."""
     return sorted(set(receipt.optional) - receipt.placed.keys())

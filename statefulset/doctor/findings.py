@@ -106,12 +106,13 @@ def relevant(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:
 
 
 def report(findings: Sequence[Finding], where: str) -> str:
-    """Format the findings as text. Checks that were skipped for the same reason share an entry.
+    """Format the findings as text, with the failures last, where a terminal still shows them.
 
+    Checks that were skipped for the same reason share an entry.
     There must be at least one finding. `where` describes the store that was examined.
     """
     entries: dict[tuple[Level, str, str, str], list[str]] = {}
-    for finding in findings:
+    for finding in sorted(findings, key=lambda each: WORST_FIRST.index(each.level), reverse=True):
         # The key of a skipped check omits its name, so that those with the same reason are merged.
         key = finding.level, "" if finding.level == "skipped" else finding.check, finding.what, finding.remedy
         entries.setdefault(key, []).append(finding.check)

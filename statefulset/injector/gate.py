@@ -25,7 +25,11 @@ until safe-sidecar check & wait $!; do
   SAFE_CHECK_WAIT=60
   sleep 0.2
 done
-echo 'the secrets are in place'
+if grep -sqF '"secrets":{}' %(target)s/..data/..manifest.json; then
+  echo 'this pod has no secret: check its serviceAccountName and its grants, or run "safe doctor"'
+else
+  echo 'the secrets are in place'
+fi
 """
 """Waits without a deadline. It logs the causes from the status file after five seconds, and then once a minute.
 

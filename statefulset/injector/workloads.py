@@ -7,6 +7,7 @@ webhooks add.
 
 from __future__ import annotations
 
+import difflib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
@@ -44,6 +45,8 @@ def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
     template = ".".join(template_path(kind))
     if misplaced := _own_settings(workload) - annotations.keys() - ({INJECT} if inject else set()):
         yield f"no effect on the {kind} itself; move to {template}.metadata.annotations: {', '.join(sorted(misplaced))}"
+    if inject is None:
+        yield from _mistyped_inject(pod)
     if inject is None and (ignored := _POD_ANNOTATIONS & annotations.keys()):
         yield f'no effect without `{INJECT}: "true"` in {template}.metadata.annotations: {", ".join(sorted(ignored))}'
     updates_on_delete = (workload["spec"].get("updateStrategy") or {}).get("type") == "OnDelete"
@@ -56,6 +59,15 @@ def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
         replaced = _replaced_secrets(pod["spec"], annotations)
         yield from tools.restarter_warnings(workload["metadata"].get("annotations") or {}, pod, replaced)
         yield from _hold.workload_warnings(kind, workload["spec"], annotations)
+
+
+def _mistyped_inject(pod: Pod) -> Iterator[str]:
+    metadata = pod["metadata"]
+    keys = {key.lower(): key for part in ("labels", "annotations") for key in metadata.get(part) or ()}
+    keys.pop(f"{PREFIX}injected", None)  # the webhook's own label
+    # Our other annotations reach a similarity of about 0.8 through their prefix alone.
+    for similar in difflib.get_close_matches(INJECT, keys, 1, cutoff=0.88):
+        yield f"{keys[similar]} is unknown, so the pods get no secrets; did you mean {INJECT}?"
 
 
 def _replaced_secrets(spec: MutableDocument, annotations: Mapping[str, str]) -> set[str]:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from node.model import kube_paths
 from node.model._pod import decode
-from node.model.answers import HIDDEN
+from node.model.answers import HIDDEN, Sidecar
 from statefulset.client.together import run_concurrently
 from statefulset.kube import pod_status
 from statefulset.kube.errors import ForbiddenError, UnavailableError
@@ -74,6 +74,28 @@ class PodLookup:
             pod for pod in (consumers.with_sidecar if consumers else ()) if (pod.namespace, pod.name) not in connected
         ]
         return Census(pods, self.not_ready_nodes([*filter(None, pods.values()), *not_connected]), consumers, why)
+
+    def without_deleted(self, sidecars: Sequence[Sidecar]) -> list[Sidecar]:
+        """Leave out the sidecars that shut down cleanly, and whose pods are gone. A census covers only lost ones."""
+        namespaces = sorted({sidecar.namespace for sidecar in sidecars if sidecar.left} - {HIDDEN})
+        lists = _run_in_batches([functools.partial(self._creation_times, namespace) for namespace in namespaces])
+        by_namespace = dict(zip(namespaces, lists, strict=True))
+
+        def is_deleted(sidecar: Sidecar) -> bool:
+            created_ms = by_namespace.get(sidecar.namespace)
+            if not sidecar.left or created_ms is None:
+                return False
+            # A StatefulSet gives a new pod the same name.
+            return sidecar.pod not in created_ms or created_ms[sidecar.pod] > sidecar.since_ms
+
+        return [sidecar for sidecar in sidecars if not is_deleted(sidecar)]
+
+    def _creation_times(self, namespace: str) -> dict[str, int] | None:
+        """Return when each pod of a namespace was created, or None if the request fails."""
+        with contextlib.suppress(ForbiddenError, UnavailableError):
+            pods = map(decode, self._items(kube_paths.PODS.within(namespace)))
+            return {pod.metadata.name: pod.created_ms for pod in pods}
+        return None
 
     def own(self) -> list[Pod]:
         """List the pods in the store's namespace, or none if that fails."""

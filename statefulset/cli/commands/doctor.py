@@ -1,4 +1,4 @@
-"""`safe doctor`: print the findings, worst first, with their remedies. It repairs nothing."""
+"""`safe doctor`: print the findings with their remedies. It repairs nothing."""
 
 from __future__ import annotations
 

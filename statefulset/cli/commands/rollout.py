@@ -253,7 +253,7 @@ def _exit_unless_complete(ctx: click.Context, name: str, progress: Rollout) -> N
         )
     if _is_refused(progress):
         account = f"{progress.refused[0].namespace}/{progress.refused[0].serviceaccount}"
-        hint = f"if that is the right service account: safe grant {name} {shell.names(account)}"
+        hint = f"check the pod's serviceAccountName; if it is right: safe grant {name} {shell.names(account)}"
         message = f"no pod gets {name}: it is not granted to {account}, whose pod asks for it"
         raise ClientError(message, code=reasons.NOT_GRANTED, exit_code=REFUSED, hint=hint)
     if progress.undone:

@@ -72,6 +72,8 @@ def _describe_missing(receipt: Sidecar) -> list[str]:
         if name not in receipt.former:
             code = receipt.denied.get(name, "")
             by_reason.setdefault(reasons.DENIED.get(code, code), []).append(name)
+    if merge.has_no_secret(receipt):
+        return ["has no secret: it names none, and no valid one is granted to its service account"]
     return [f"lacks {output.few(names, MAX_SECRETS_SHOWN)}{why and f': {why}'}" for why, names in by_reason.items()]
 
 
@@ -123,7 +125,7 @@ def sidecars(secret: str | None, as_json: bool, timeout: float) -> None:
     files contain; STATE shows which secrets it lacks and why, and whether the application still uses older versions.
 
     It queries every node, because each sidecar is connected to one. A missing pod may be connected to a node that was
-    not queried or did not respond. With a kubeconfig, pods that no longer exist are left out.
+    not queried or did not respond. Deleted pods are left out if your kubeconfig may list their namespace's pods.
     """
     with options.client(timeout) as client:
         from statefulset.client import merge
@@ -138,6 +140,8 @@ def sidecars(secret: str | None, as_json: bool, timeout: float) -> None:
         pods = gather_census.PodLookup.for_connection(client.connection)
         census = Census() if pods is None else pods.census(selected)
         selected = [receipt for receipt in selected if not census.is_gone(receipt)]
+        if pods is not None:
+            selected = pods.without_deleted(selected)
         notes = [] if as_json else _explain_mixed_versions(client, selected, secret)
     if as_json:
         listed = [merge.pod_json(receipt, census.stranded_on(receipt)) for receipt in selected]

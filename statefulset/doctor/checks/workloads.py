@@ -11,11 +11,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from node.model import cut_off
-from node.model.answers import Sidecar
+from node.model import cut_off, grants
+from node.model.answers import Secret, Sidecar
 from sidecar.wire import _sentences, reasons
 from sidecar.wire._sentences import NotifyWords
 from statefulset import DOCS, output
+from statefulset.advice._typos import secret_first
 from statefulset.client import merge
 from statefulset.client.merge import full_name
 from statefulset.doctor import commands, outages
@@ -54,6 +55,7 @@ def sidecars(facts: Facts) -> Iterator[Finding]:
     findings = [
         *_check_former_store(facts, present),
         *_check_missing_secrets(facts, present),
+        *_check_empty(facts, present),
         *_check_not_started(facts, connected),
         *_check_rejected(present),
         *_check_write_errors(not_rejected),
@@ -139,8 +141,9 @@ def _check_missing_secrets(facts: Facts, present: Sequence[Sidecar]) -> Iterator
             remedy = f"`safe explain {workload} {name}` shows why"
         elif verdict.code == reasons.NOT_FOUND:
             remedy = f"check the name in the pod, or `safe put {name} --for {workload}`"
+            remedy = secret_first(name, _stored(facts), remedy)
         elif verdict.code == reasons.NOT_GRANTED:
-            remedy = reasons.grant_remedy(name, workload, f"`safe grant {name} {workload}`")
+            remedy = _grant_remedy(facts, name, workload)
         # A node before 0.5.0 gives no code for this wait.
         elif verdict.code in (reasons.APPLIER, "") and (secret := appliers.awaiting_first_version(facts, name)):
             why = f"it waits for the applier {secret.applier}"
@@ -152,6 +155,34 @@ def _check_missing_secrets(facts: Facts, present: Sequence[Sidecar]) -> Iterator
             remedy = _logs_remedy(full_name(pods[0]), INIT if pods[0].mode == "init" else SIDECAR)
         subject = f"{few(sorted(map(full_name, pods)))} {'lacks' if len(pods) == 1 else 'lack'}"
         yield Finding("sidecars", "FAIL", f"{subject} {name}: {why}", remedy)
+
+
+def _stored(facts: Facts) -> dict[str, Secret]:
+    listed = () if isinstance(facts.secrets, Unknown) else facts.secrets
+    return {secret.name: secret for secret in listed if not secret.deleted}
+
+
+def _grant_remedy(facts: Facts, name: str, workload: str) -> str:
+    remedy = reasons.grant_remedy(name, workload, f"`safe grant {name} {workload}`")
+    secret = _stored(facts).get(name)
+    if secret:
+        return grants.account_first(grants.accounts_beside(secret.grants, workload, secret.applier), remedy)
+    if workload.endswith("/default"):
+        return f"check that the pod template sets serviceAccountName; otherwise {remedy}"
+    return remedy
+
+
+def _check_empty(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Finding]:
+    """Warn about the pods that have started with an empty directory, because they name no secret to wait for."""
+    settled = (pod for pod in present if pod.connected and facts.now_ms - pod.since_ms > DELIVERY_GRACE_MS)
+    empty = sorted(f"{full_name(pod)} (as {pod.serviceaccount})" for pod in settled if merge.has_no_secret(pod))
+    if empty:
+        count = output.counted(len(empty), "pod has", "pods have")
+        what = f"{count} no secret, because none is named and no valid one is granted: {few(empty)}"
+        remedy = (
+            "check serviceAccountName in the pod template; then list its secrets in raftsafe.io/secrets, and grant them"
+        )
+        yield Finding("sidecars", "warn", what, remedy)
 
 
 def _logs_remedy(pod: str, container: str) -> str:

@@ -154,7 +154,9 @@ def why_unserved(scene: Scene, namespace: str) -> str:
 def _decide(scene: Scene, workload: Workload) -> Workload:
     source = workload.source
     if source.is_live and not (workload.asks or workload.is_moved):
-        return workload
+        # The webhook never sees its pods, so nothing else would report a mistyped or misplaced annotation.
+        template = {"metadata": {"annotations": workload.annotations, "labels": workload.labels}}
+        return replace(workload, warnings=list(workloads.warnings(source.kind, source.as_workload, template)))
     if workload.asks and (unserved := why_unserved(scene, source.namespace)):
         return replace(workload, unserved=unserved)
     policies = _policies(scene, source)

@@ -57,7 +57,8 @@ def admission(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
         if each.unchecked:
             what = f"{each.source.title}: {each.unchecked}"
             yield about(each.source, "admission", "skipped", what, cause=each.unchecked)
-        for warning in each.warnings if scene.manifests or each.is_moved else ():
+        shows_warnings = scene.manifests or each.is_moved or not each.asks
+        for warning in each.warnings if shows_warnings else ():
             cause, remedy = _CAUSE_AND_REMEDY.findall(warning)[0]
             yield quoting(each.source, "warn", f"{each.at_annotation(warning)}: {cause}", remedy, message=cause)
     for source in scene.unchangeable:

@@ -14,6 +14,7 @@ from sidecar.wire import reasons
 from sidecar.wire.names import MAX_FIELDS
 from statefulset import output
 from statefulset.advice import unrequested
+from statefulset.advice._typos import secret_first, typo_first
 from statefulset.client import merge
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding, Level, few
@@ -84,6 +85,8 @@ def secrets(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
         needed = needs(workload)
         checked |= needed.keys()
         yield from _missing_account(scene, workload)
+        if not needed:
+            yield from _nothing_granted(scene, workload)
         for name, need in sorted(needed.items()):
             yield from _check_secret(scene, workload, name, need)
         for volume in workload.plan.volumes.values() if workload.plan else ():
@@ -111,16 +114,57 @@ def _missing_account(scene: Scene, workload: Workload) -> Iterator[Finding]:
     name = workload.account_name
     if name == "default" or scene.why_unread("ServiceAccount", source.namespace):
         return
-    if name not in scene.seen_by(source, "ServiceAccount"):
+    existing = scene.seen_by(source, "ServiceAccount")
+    if name not in existing:
         what = f"{workload.at('spec', 'serviceAccountName')}: its service account {name} does not exist when it starts"
         yield about(
             source,
             "secrets",
             "warn",
             what,
-            "create the service account first, or correct the name",
+            typo_first([name], existing, "create the service account first, or correct the name"),
             cause=f"no account {name}",
         )
+
+
+def _nothing_granted(scene: Scene, workload: Workload) -> Iterator[Finding]:
+    """Warn about a workload that names no secret, and so starts although it gets none."""
+    namespace = workload.source.namespace
+    # A chart puts the same annotations on all its workloads, including those that need no secret.
+    if workload.is_moved or isinstance(scene.stored.get(namespace), Unknown):
+        return
+    offers = _offers(scene, workload)
+    if any(grants.cover(offer.grants, workload.account) for offer in offers.values()):
+        return
+    what = (
+        f"{workload.at('spec', 'serviceAccountName')} has no secret: it names none, and no secret in "
+        f"{namespace} is granted to {workload.account}"
+    )
+    likely = {account for name, offer in offers.items() for account in _likely_accounts(scene, workload, name, offer)}
+    remedy = grants.account_first(sorted(likely), "list its secrets in raftsafe.io/secrets, and grant them")
+    yield about(workload.source, "secrets", "warn", what, remedy, cause="it has no secret")
+
+
+def _likely_accounts(scene: Scene, workload: Workload, name: str, offer: _Offer) -> list[str]:
+    """Return the service accounts that have a secret, and as which the workload may be meant to run."""
+    secret = scene.secret(name)
+    applier = secret.applier if isinstance(secret, Secret) else None
+    if offer.declared_by:
+        applier = offer.declared_by.body.get("spec", {}).get("applier", applier)
+    granted = grants.accounts_beside(offer.grants, workload.account, applier)
+    if workload.account_name != "default":
+        # Somebody has chosen an account, so the typo may as well be in the grant.
+        existing = scene.seen_by(workload.source, "ServiceAccount")
+        granted = [account for account in granted if account in existing]
+    return sorted(granted, key=lambda account: account != workload.source.name)
+
+
+def _offers(scene: Scene, workload: Workload) -> dict[str, _Offer]:
+    """Return all secrets that are known to exist when the workload starts."""
+    known = {secret.name for secret in scene.all_secrets()}
+    known |= {f"{each.namespace}/{each.name}" for each in scene.manifests if each.kind == "SafeSecret"}
+    offers = {name: _offer(scene, workload, name) for name in known}
+    return {name: offer for name, offer in offers.items() if offer}
 
 
 def _offer(scene: Scene, workload: Workload, name: str) -> _Offer | None:
@@ -162,6 +206,7 @@ def _check_secret(scene: Scene, workload: Workload, name: str, need: _Need) -> I
         is_own = name.startswith(f"{workload.source.namespace}/")
         if is_own and offer.declared_by and "grants" in offer.declared_by.body.get("spec", ()):
             remedy = f"add {workload.account} to the grants of {offer.declared_by.at('spec', 'grants')}"
+        remedy = grants.account_first(_likely_accounts(scene, workload, name, offer), remedy)
         remedy += _hook_note(scene, workload, name)
         yield about(workload.source, "secrets", "FAIL", what, remedy, cause=f"{name} is not granted")
     if secret and (older := _older_version_for(secret, workload)):
@@ -194,6 +239,7 @@ def _missing_secret(scene: Scene, workload: Workload, name: str, need: _Need) ->
     else:
         remedy = _command("safe", "put", name, *_field_options(need.keys), "--for", workload.account)
         remedy = reasons.grant_remedy(name, workload.account, remedy)
+        remedy = secret_first(name, _offers(scene, workload), remedy)
     verb = "needs" if need.is_required else "would start without"
     what = f"{_at_reference(workload, name)} {verb} {name}, which is not in the store"
     remedy += _hook_note(scene, workload, name)
@@ -266,6 +312,10 @@ def _key_finding(scene: Scene, workload: Workload, name: str, missing: set[str],
     remedy = _command("safe", "patch", name, *_field_options(missing))
     if offer.declared_by and offer.declared_by.body.get("spec", {}).keys() & {"sealed", "generate"}:
         remedy = f"add the {keys} to {offer.declared_by.at('spec')}"
+    # A key that the Kubernetes Secret has too is no typo.
+    original = scene.secret_object("Secret", name)
+    suspects = missing.difference(original.body["keys"]) if original else missing
+    remedy = typo_first(suspects, offer.keys, remedy)
     remedy += _hook_note(scene, workload, name)
     return about(workload.source, "secrets", "FAIL", what, remedy, cause=f"{name} lacks {sorted(missing)}")
 
@@ -296,11 +346,9 @@ def _command(*words: str) -> str:
 
 def readers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Warn about each moved workload that would get a secret that it does not ask for."""
-    known = {secret.name for secret in scene.all_secrets()}
-    known |= {f"{each.namespace}/{each.name}" for each in scene.manifests if each.kind == "SafeSecret"}
     for workload in workloads:
         if workload.plan and workload.options and not workload.options.limits_secrets:
-            granted = {name: offer.grants for name in known if (offer := _offer(scene, workload, name))}
+            granted = {name: offer.grants for name, offer in _offers(scene, workload).items()}
             matching = {
                 each for listed in granted.values() for each in listed if grants.cover([each], workload.account)
             }

@@ -18,6 +18,7 @@ from sidecar.files import tree
 from sidecar.files.generations import Generations
 from sidecar.files.inventory import FilesUpdate
 from sidecar.settings.environment import load
+from sidecar.wire.messages import Secret
 from statefulset.doctor.moves import charges
 
 from .webhook import container, env, injected, pod
@@ -96,9 +97,18 @@ def test_the_gate_says_what_is_missing_and_exits_with_the_complete_set(gate):
     assert process.stdout.readline() == '"missing": {"shop/db": "not_granted"}\n'
     assert process.stdout.readline() == '"trouble": "no route"\n'
     assert process.poll() is None
-    files.apply(FilesUpdate({}, 2, True, {}), "shop")
+    files.apply(FilesUpdate({"shop/db": Secret("shop/db", 1, 1, {"value": b"x"})}, 2, True, {}), "shop")
     assert process.wait(30) == 0
     assert process.stdout.read().endswith("the remedy\nthe secrets are in place\n")
+
+
+def test_the_gate_says_that_a_pod_has_no_secret_and_lets_it_start(gate):
+    process, settings = gate
+    files = Generations(settings.target)
+    files.recover()
+    files.apply(FilesUpdate({}, 1, True, {}), "shop")
+    assert process.wait(30) == 0
+    assert process.stdout.readlines()[-1].startswith("this pod has no secret")
 
 
 @pytest.mark.parametrize("gate", [{}], indirect=True)

@@ -104,7 +104,7 @@ def test_a_failed_notification_check_is_compared_with_the_status_of_its_pod(doct
         ready = {"type": "Ready", "status": status, "lastTransitionTime": "2020-01-01T00:00:00Z"}
         pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {}, "status": {"conditions": [ready]}}
         placed(api.cluster, pod)
-        api.store.node.sidecars.add(name, {}, namespace="shop", report=report)
+        api.store.node.sidecars.add(name, {"payments/db": 1}, namespace="shop", report=report)
     code, checks, _ = doctor()
     (finding,) = checks["sidecars"]
     assert (code, finding["level"], finding["remedy"]) == (0, "warn", "correct the name")
