@@ -5,6 +5,8 @@ input/          reads values and files
 advice/         looks up and prints the warnings about a write
 rollouts/       shows a rollout's progress, and runs a user's check of a paused canary
 moves/          plans and carries out `safe move`
+running/        gives a local program its secrets, for `safe run`
+usage/          finds unused secrets, and the pods that lose a deleted one
 audit/          verifies the chains of audit logs
 group.py        lists the commands; run.py turns a result or an error into an exit code
 parsing.py      keeps arguments out of errors; habits.py and spellings.py accept other spellings

@@ -52,6 +52,7 @@ COMMANDS = {
     "quota": "statefulset.cli.commands.quota:quota",
     "images": "statefulset.cli.commands.images:images",
     "install": "statefulset.cli.commands.install:install",
+    "run": "statefulset.cli.commands._run:run",
     "dev": "statefulset.cli.commands.dev:dev",
     "chaos": "statefulset.cli.commands.chaos:chaos",
 }
@@ -93,6 +94,7 @@ SECTIONS = {
         "quota": "Show and limit what each namespace holds.",
     },
     "Development": {
+        "run": "Run a program with secrets as variables.",
         "dev": "Run a local store to try it out.",
         "chaos": "Kill nodes and check what applications see.",
     },

@@ -9,6 +9,7 @@ from typing import Final
 import click
 
 from sidecar.wire import names
+from statefulset import DOCS
 
 ALIASES: Final = {"describe": "get", "show": "get", "ls": "list"}
 """Other names of read-only commands, which run directly."""
@@ -26,10 +27,40 @@ SUGGESTIONS: Final = {
     "restore": "undelete",
     "logs": "audit",
     "pods": "sidecars",
+    "cat": "get",
+    "view": "get",
+    "find": "list",
+    "search": "list",
+    "log": "history",
+    "blame": "history",
+    "versions": "history",
+    "revert": "rollback",
+    "renew": "rotate",
+    "import": "apply",
+    "share": "grant",
+    "destroy": "purge",
 }
 """Names that other tools use, and the command to suggest. A command that changes something never runs on a guess."""
 _NO_UNSEALING: Final = "store nodes need no unsealing, and `safe doctor` says why one is not ready"
+_COPY: Final = "copy a secret with `safe get OLD --reveal --json | safe put NEW --from-json - --if-version 0`"
+_RENAME: Final = (
+    f"{_COPY}, then grant the copy, switch the pods and delete the original: {DOCS}/moving.md#rename-a-secret"
+)
+_RUN: Final = "`safe run NAMESPACE/NAME -- COMMAND` gives a program its secrets as variables"
+_DIFF: Final = (
+    "`safe history NAME` shows what each version changed, and `safe apply --dry-run` what a file would change"
+)
+_UNUSED: Final = "`safe list --unused` finds the secrets that nothing uses"
 ADVICE: Final = {
+    **dict.fromkeys(("safe cp", "safe copy", "safe clone", "safe duplicate"), _COPY),
+    **dict.fromkeys(("safe mv", "safe rename", "safe ren"), _RENAME),
+    **dict.fromkeys(("safe env", "safe dotenv", "safe exec", "safe shell"), _RUN),
+    **dict.fromkeys(("safe diff", "safe compare"), _DIFF),
+    **dict.fromkeys(("safe unused", "safe prune", "safe clean", "safe cleanup", "safe gc"), _UNUSED),
+    "safe export": f"{_RUN}, and `safe get NAME --reveal --json` prints them",
+    "safe reveal": "did you mean `safe get NAME --reveal`?",
+    "safe restart": "`kubectl rollout restart` restarts a workload",
+    "safe uninstall": f"{DOCS}/operating.md has the steps",
     "safe kv": "use `safe get`, `safe put`, `safe patch` or `safe list` directly",
     "safe login": "`safe` uses your kubeconfig, as kubectl does",
     "safe unseal": _NO_UNSEALING,
@@ -45,6 +76,20 @@ DELIVERING_COMMANDS: Final = ("put", "patch", "apply", "rotate", "rollback", "un
 """The commands after which a user may want to wait for the pods."""
 _RESOURCE_KINDS: Final = ("secret", "secrets")
 _ATTACHED_FORMAT: Final = re.compile(r"(?:-o=?|--output=)(\w+)")
+
+
+def suggest_command(word: str, known: list[str]) -> str:
+    """Return the command that an unknown word probably means, or ""."""
+    import difflib  # only a mistake needs it
+
+    if SUGGESTIONS.get(word) in known:
+        return SUGGESTIONS[word]
+    for command in known:
+        if sorted(command) == sorted(word.lower()):  # swapped letters
+            return command
+    # With difflib's default of 0.6, other words match too: `reload` would suggest `replace`, which discards a volume.
+    similar = difflib.get_close_matches(word, known, 1, cutoff=0.75)
+    return similar[0] if similar else ""
 
 
 def translate_group_args(args: list[str], known: list[str]) -> list[str]:
@@ -74,7 +119,6 @@ def translate_command_args(command: click.Command, args: list[str]) -> list[str]
 
 
 def names_namespace(args: Sequence[str]) -> bool:
-    """Return whether a command line has -n or --namespace."""
     """Return whether the arguments select a namespace, also in the forms -nshop and --namespace=shop."""
     return any(word.startswith(("-n", "--namespace")) for word in args)
 
@@ -161,6 +205,8 @@ def _is_option_or_secret(word: str, has_namespace: bool) -> bool:
 
 def wants_json(args: Sequence[str]) -> bool:
     """Return whether a command line requests JSON, so that errors can be JSON too."""
+    if "--" in args:  # the rest may be the command line of another program
+        args = args[: args.index("--")]
     next_words = [*args[1:], ""]
     return "--json" in args or any(
         _attached_format(word) == "json" or (word in ("-o", "--output") and next_word == "json")

@@ -62,7 +62,7 @@ def _describe_unknown_option(ctx: click.Context, args: list[str], error: click.N
         reminder = ""
     else:
         position = _describe_position(args, option, "the command" if ctx.parent else "`safe`")
-        problem = f"{position} is an unknown option, not shown in case it is a secret"
+        problem = f"`{ctx.command_path}` has no such option ({position} is not repeated here, in case it is a secret)"
 
     global_option = _misplaced_global_option(ctx, option)
     if global_option:
@@ -239,11 +239,8 @@ class Group(click.Group):
             advice = habits.ADVICE.get(f"{ctx.command_path} {args[0]}")
             if advice:
                 raise click.UsageError(f"there is no such command; {advice}", ctx)
-            import difflib  # only a mistake needs it
-
-            suggestion = habits.SUGGESTIONS.get(args[0])
-            candidates = [suggestion] if suggestion in known else difflib.get_close_matches(args[0], known, 1)
-            advice = f"; did you mean `{ctx.command_path} {candidates[0]}`?" if candidates else ""
+            suggestion = habits.suggest_command(args[0], known)
+            advice = f"; did you mean `{ctx.command_path} {suggestion}`?" if suggestion else ""
             raise click.UsageError(f"there is no such command{advice}", ctx)
         return super().resolve_command(ctx, args)
 

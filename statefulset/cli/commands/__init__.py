@@ -6,5 +6,5 @@ rollout.py  follows a new version; sidecars.py shows what pods hold
 status.py   shows the store; doctor.py, audit.py and exposure.py examine it
 install.py  prints an installation; keys.py, kms.py, quota.py and replace.py administer one
 backup.py   saves the store; restore.py and recover.py bring it back
-dev.py      runs a local store; chaos.py tests one
+dev.py      runs a local store; chaos.py tests one; _run.py runs a local program with secrets
 """

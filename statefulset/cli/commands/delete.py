@@ -32,18 +32,25 @@ def _change_each(
     as_json: bool,
     timeout: float,
     ignored: Container[str] = (),
+    *,
+    withdraws: bool = False,
 ) -> int:
     """Send a change for each name, print `describe(response)` for it, and return the exit code.
 
     A refusal does not stop the remaining changes, but any other error does. The error codes in `ignored` count as
-    success.
+    success. If the change `withdraws` a secret, the pods that lose it are named.
     """
+    from statefulset.cli.usage._losses import Losses  # slow to import
+
     exit_code = DONE
     output_error = None
-    with options.client(timeout) as client:
+    with options.client(timeout) as client, Losses(client.connection) as losses:
         for number, name in enumerate(names, start=1):
             try:
+                loss = losses.describe(name) if withdraws and not as_json else ""
                 answer = send(client, name)
+                if loss:
+                    output.note(loss)
                 cluster_notes.warn_of_reverts(client, [name])
                 answers.show(answer, as_json, describe(answer))
             except output.OutputLostError as error:  # `| head` must not decide which secrets are changed
@@ -109,6 +116,7 @@ def delete(names: Sequence[str], if_version: int | None, ignore_not_found: bool,
         as_json,
         timeout,
         ("not_found", "deleted") if ignore_not_found else (),
+        withdraws=True,
     )
 
 
@@ -156,4 +164,5 @@ def purge(
         as_json,
         timeout,
         ("not_found",) if ignore_not_found else (),
+        withdraws=True,
     )

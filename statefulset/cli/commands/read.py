@@ -163,6 +163,7 @@ def _reveal(
     metavar="NAMESPACE/SERVICEACCOUNT",
     help="Only what this workload gets.",
 )
+@click.option("--unused", is_flag=True, help="Only secrets that no pod holds and no workload asks for.")
 @click.option("--limit", type=click.IntRange(min=1), metavar="N", help="At most N secrets. Default: all.")
 @click.option("--after", type=arguments.SECRET, metavar="NAMESPACE/NAME", help="Only names after this one.")
 @options.local_option
@@ -177,9 +178,16 @@ def list_(
     local: bool,
     as_json: bool,
     timeout: float,
+    unused: bool = False,
 ) -> None:
-    """List secrets with version, age and grants, sorted by name. Values are never shown."""
-    max_count = None if limit is None else limit + 1  # one more shows whether there are more
+    """List secrets with version, age and grants, sorted by name. Values are never shown.
+
+    For --unused, a CronJob or a workload with no replicas counts as a use. If a secret may have a user that you cannot
+    see, it is not listed, and a note says why (`unknown` in --json).
+    """
+    if unused and local:
+        raise usage("--unused cannot be combined with --local", "an outdated copy may lack the grant to a workload")
+    max_count = None if limit is None or unused else limit + 1  # one more shows whether there are more
     query = queries.ListQuery(
         namespace=namespace or "",
         prefix=prefix or "",
@@ -189,22 +197,39 @@ def list_(
     )
     with options.client(timeout) as client:
         secrets, stale = _list_secrets(client, query, workload, max_count)
+        if unused:
+            _print_unused(client, secrets, limit, as_json)
+        elif namespace or prefix or workload or after:
+            _print_page(secrets, limit, as_json, "no secret matches")
+        else:
+            _print_page(secrets, limit, as_json, "there are no secrets yet; create one with `safe put NAMESPACE/NAME`")
+    answers.note_stale(stale)
+
+
+def _print_unused(client: Client, secrets: Sequence[Secret], limit: int | None, as_json: bool) -> None:
+    from statefulset.cli.usage import _unused  # slow to import
+
+    survey = _unused.survey(client, secrets)
+    unknown = [{"name": name, "why": why} for name, why in survey.unknown.items()]
+    _print_page(survey.unused, limit, as_json, "no secret is known to be unused", unknown=unknown)
+    if not as_json:
+        for line in survey.notes():
+            output.note(line)
+
+
+def _print_page(secrets: Sequence[Secret], limit: int | None, as_json: bool, if_empty: str, **more: object) -> None:
+    """Print the first `limit` secrets. `more` adds keys to the JSON form."""
     has_more = limit is not None and len(secrets) > limit
     secrets = secrets[:limit]
     if as_json:
-        output.say_json({"secrets": list(map(to_json, secrets)), "next": secrets[-1].name if has_more else None})
+        last = secrets[-1].name if has_more else None
+        output.say_json({"secrets": list(map(to_json, secrets)), "next": last, **more})
     elif secrets:
         _print_table(secrets)
     else:
-        is_filtered = namespace or prefix or workload or after
-        output.note(
-            "no secret matches"
-            if is_filtered
-            else "there are no secrets yet; create one with `safe put NAMESPACE/NAME`"
-        )
+        output.note(if_empty)
     if has_more and not as_json:
         output.note(f"there are more; next: --after {secrets[-1].name}")
-    answers.note_stale(stale)
 
 
 def _print_table(records: Sequence[Secret]) -> None:

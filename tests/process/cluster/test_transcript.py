@@ -85,6 +85,9 @@ def test_the_first_ten_minutes(dev: Callable[..., Dev], tmp_path: Path) -> None:
     printed = "".join([running.text, log, *(done.stdout for done in results)])
     assert not any(key[:10] in printed for key in keys)
 
+    unused = poll(lambda: terminal.run("safe list --unused -o name 2> /dev/null").stdout, seconds=20.0)
+    assert unused == "demo/db\n"
+
     # The last paragraph.
     os.kill(next(pid for pid, line in running.children().items() if "safe-node" in line), signal.SIGKILL)
     terminal.type("safe grant demo/db demo/web", ["demo/db is granted to demo/web"])

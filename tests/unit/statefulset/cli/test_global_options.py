@@ -33,6 +33,7 @@ CONNECTING = {
     **dict.fromkeys(("list", "status", "sidecars", "doctor", "recover", "keys status", "quota list"), ""),
     "apply": "-f secrets.yaml",
     "move": "a/b -- helm upgrade web chart",
+    "run": "a/b -- true",
     "purge": "a/b --yes",
     "grant": "a/b a/c",
     "revoke": "a/b a/c",

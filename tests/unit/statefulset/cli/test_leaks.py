@@ -143,6 +143,8 @@ def test_cli_leaks_no_value_on_any_path(everything, make_safe, server, nowhere, 
     path.write_bytes(VALUE)
     run(everything, safe, "put", "a/b", "--for", "a/x", code=0)
     assert server.node.value("a/b") == {"value": VALUE}
+    run(everything, safe, "run", "a/b", "--", "true", code=1)
+    run(everything, safe, "list", "--unused", code=0)
     run(everything, safe, "put", "a/c", "--file", str(path), code=0)
     run(everything, safe, "put", "a/d", "--from-file", f"x={path}", "--field", "y", code=0)
     run(everything, safe, "patch", "a/d", "--field", "y", code=0)

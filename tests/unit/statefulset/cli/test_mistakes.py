@@ -40,7 +40,7 @@ def test_an_option_of_another_command_is_named(error_of, typed, expected):
 @pytest.mark.parametrize("word", ["--hunter2", "--wait2", "-fhunter2", "-Q"])
 def test_any_other_word_is_only_counted(error_of, word):
     error = error_of(f"undelete a/b {word}")
-    assert "the second word after the command is an unknown option, not shown in case it is a secret" in error
+    assert "`safe undelete` has no such option (the second word after the command is not repeated here" in error
     assert word not in error and " -f" not in error
 
 
@@ -70,6 +70,14 @@ def test_another_wrong_name_is_not_blamed_on_the_place_of_the_namespace(error_of
         ("unseal hunter2", "need no unsealing"),
         ("operator unseal hunter2", "need no unsealing"),
         ("completion bash", "_SAFE_COMPLETE=bash_source"),
+        ("rename a/b a/c", "moving.md#rename-a-secret"),
+        ("mv a/b a/c", "moving.md#rename-a-secret"),
+        ("cp a/b a/c", "--if-version 0"),
+        ("env a/b", "`safe run "),
+        ("diff a/b", "`safe history NAME`"),
+        ("prune", "`safe list --unused`"),
+        ("ptu a/b", "`safe put`"),
+        ("delte a/b", "`safe delete`"),
         ("undo a/b", "`safe rollout undo`"),
         ("promote a/b", "`safe rollout promote`"),
         ("rollout history a/b", "`safe history`"),
@@ -79,3 +87,8 @@ def test_another_wrong_name_is_not_blamed_on_the_place_of_the_namespace(error_of
 def test_a_command_of_another_tool_gets_advice(error_of, typed, expected):
     error = error_of(typed)
     assert expected in error and "hunter2" not in error
+
+
+@pytest.mark.parametrize("word", ["reload", "release", "repair", "merge", "review"])
+def test_another_word_is_not_taken_for_a_typo(error_of, word):
+    assert "did you mean" not in error_of(word)

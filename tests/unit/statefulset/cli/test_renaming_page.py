@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -12,11 +11,11 @@ import yaml
 
 from ....fakes.safe_command import IN_SHELL
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not shutil.which("jq"), reason="jq is not installed")]
+pytestmark = pytest.mark.slow
 PAGE = (Path(__file__).parents[4] / "docs" / "moving.md").read_text("utf-8")
 _, SECTION = PAGE.split("\n## Rename a secret\n")
 BLOCKS = re.findall(r"^```sh\n(.*?)^```", SECTION, re.MULTILINE | re.DOTALL)
-(COPY,) = (block for block in BLOCKS if "safe apply" in block)
+(COPY,) = (block for block in BLOCKS if "--if-version 0" in block)
 
 
 def typed(safe, folder: Path, block: str) -> subprocess.CompletedProcess[bytes]:

@@ -1,0 +1,79 @@
+"""`safe run`: reveal secrets, and become a program that has them as variables. cli/running has the steps."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from node.model import queries, routes
+from statefulset import output
+from statefulset.cli import arguments, options, parsing
+from statefulset.cli.running import _process, _variables
+from statefulset.client.errors import usage
+
+if TYPE_CHECKING:
+    from statefulset.client.http import Client
+
+_COMMAND_KEY: Final = "raftsafe.command"
+
+
+class _WithCommand(parsing.Command):
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Take the words after `--` as they are."""
+        if "--" not in args:
+            self.reminder = "; put -- before your own command"
+            return super().parse_args(ctx, args)
+        self.reminder = ""
+        separator = args.index("--")
+        ctx.meta[_COMMAND_KEY] = args[separator + 1 :]
+        return super().parse_args(ctx, args[:separator])
+
+    def collect_usage_pieces(self, ctx: click.Context) -> list[str]:
+        return [*super().collect_usage_pieces(ctx), "-- COMMAND..."]
+
+
+@click.command(cls=_WithCommand)
+@click.argument(
+    "items", nargs=-1, required=True, metavar="NAMESPACE/NAME...", shell_complete=arguments.SECRET.shell_complete
+)
+@click.option(
+    "-n", "--namespace", type=arguments.NAMESPACE, help="The namespace of secrets that are given without one."
+)
+@options.timeout_option
+def run(items: Sequence[str], namespace: str | None, timeout: float) -> None:
+    """Run a local program with secrets as environment variables.
+
+    \b
+      safe run shop/db -- ./server        the field url becomes URL
+      safe run 'shop/db:*' -- ./server    each field keeps its name
+      safe run 'shop/db:url as DATABASE_URL' -- ./server
+
+    Fields are selected and named as in the annotation raftsafe.io/env. A variable that controls programs, such as PATH
+    or LD_PRELOAD, is refused unless you name it. No value is written to a disk or passed as an argument.
+
+    It needs the permission of `safe get --reveal`, and is audited in the same way. The exit code is the program's, or
+    127 if that is not found, or 126 if it cannot be started.
+    """
+    command = click.get_current_context().meta.get(_COMMAND_KEY)
+    if not command or not command[0]:
+        raise usage("there is no command after --", "for example: safe run shop/db -- ./server")
+    selection = _variables.select(items, namespace)
+    with options.client(timeout) as client:
+        secrets = {name: _reveal(client, name, selection.fields_of(name)) for name in selection.secrets}
+    _process.become(command, _variables.assign(selection, secrets))
+
+
+def _reveal(client: Client, name: str, fields: Sequence[str]) -> dict[str, bytes]:
+    """Read these fields, or else all. No other leaves the store, or appears in the audit log."""
+    first_field = fields[0] if fields else None
+    first = client.get(routes.VALUE, name, queries.ValueQuery(field=first_field)).data
+    values = dict(first.fields)
+    for field in fields[1:]:
+        # A write in between must not pair one version's user with another's password.
+        query = queries.ValueQuery(field=field, version=first.version)
+        values |= client.get(routes.VALUE, name, query).data.fields
+    if first.waits_for_applier:
+        output.note(f"note: version {first.version} of {name} waits for the applier, so its login may not work yet")
+    return values

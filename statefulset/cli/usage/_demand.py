@@ -1,0 +1,112 @@
+"""Decides which secrets pods and pod templates ask for. Pure.
+
+A secret that is called unused gets deleted, so every doubt counts as a use. For example, a template uses a secret that
+it names even if the grant or `raftsafe.io/inject` is missing.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from node.model import pods as specs
+from node.model._documents import Document
+from node.model._pod import decode
+from node.model.answers import Secret
+from sidecar.render.foreign import secret_literals
+from sidecar.wire import names
+from statefulset.injector import merge, vault
+from statefulset.injector.annotations import INJECT, PREFIX, PodDenied, list_items
+
+_WORD: Final = re.compile(r"[a-z0-9./-]+")
+
+
+class Demand:
+    """What all the objects that were added ask for. `store` is the store's namespace."""
+
+    def __init__(self, store: str) -> None:
+        self._store = store
+        self._named: set[str] = set()
+        self._taken_grants: set[str] = set()
+        """The grants that match a pod which gets everything that it is granted."""
+        self._taking_namespaces: set[str] = set()
+        """The namespaces that have such a pod with an unknown service account."""
+
+    def includes(self, secret: Secret) -> bool:
+        if secret.name in self._named or not self._taken_grants.isdisjoint(secret.grants):
+            return True
+        return any(grant.partition("/")[0] in self._taking_namespaces for grant in secret.grants)
+
+    def add(self, resource: Document) -> None:
+        """Add a pod, or an object of any kind that has pod templates."""
+        namespace = resource["metadata"]["namespace"]
+        for template in _templates(resource):
+            self._add_template(template, namespace)
+
+    def _add_template(self, template: Document, namespace: str) -> None:
+        pod = decode(template)
+        sidecars = specs.environments(pod, self._store)
+        named, is_limited = _from_annotations(template, pod.metadata.annotations, namespace)
+        for environment in sidecars:
+            named.update(_from_settings(environment))
+        self._named |= names.qualified(named, namespace)
+
+        if sidecars:
+            takes_all = any(not environment.get("SAFE_SECRETS") for environment in sidecars)
+        else:
+            inject = (pod.metadata.labels | pod.metadata.annotations).get(INJECT, "false")
+            takes_all = inject != "false" and not is_limited
+        if takes_all and pod.spec.containers:
+            account = template["spec"].get("serviceAccountName") or template["spec"].get("serviceAccount") or "default"
+            self._taken_grants |= {f"{namespace}/{account}", f"{namespace}/*", f"*/{account}", "*/*"}
+        elif takes_all:
+            self._taking_namespaces |= {namespace, "*"}
+
+
+def _templates(resource: Document) -> Iterator[Document]:
+    """Yield each pod template, at any depth. Some custom resources have only their pods' metadata."""
+    if _is_template(resource):
+        yield resource
+        return
+    remaining: list[Any] = [resource.get("spec")]
+    while remaining:
+        part = remaining.pop()
+        if isinstance(part, list):
+            remaining += part
+        elif isinstance(part, dict) and _is_template(part):
+            yield part
+        elif isinstance(part, dict):
+            if "annotations" in part or "labels" in part:
+                yield {"metadata": part, "spec": {"containers": []}}
+            remaining += part.values()
+
+
+def _is_template(part: Document) -> bool:
+    return isinstance(part.get("spec"), dict) and "containers" in part["spec"]
+
+
+def _from_annotations(template: Document, annotations: Mapping[str, str], namespace: str) -> tuple[set[str], bool]:
+    """Return the secrets that annotations name, and whether the webhook limits the pod to those."""
+    texts = [text for key, text in annotations.items() if key.startswith((PREFIX, vault.VAULT))]
+    if not texts:
+        return set(), False
+    try:
+        translated, _ = vault.translate(annotations, namespace)
+        options, _ = merge.merge_options(template, annotations, translated, namespace)
+        named = {*options.replace_secrets, *_from_settings(options.environment)}
+        named.update(name for rule in options.rules for name in rule.secrets)  # raises for invalid rules
+    except (PodDenied, KeyError, TypeError, AttributeError):  # nobody validates the template in a custom resource
+        return {word for text in texts for word in _WORD.findall(text)}, False
+    return named, options.limits_secrets
+
+
+def _from_settings(environment: Mapping[str, str]) -> Iterator[str]:
+    """Yield the secrets that a sidecar's settings name."""
+    yield from list_items(environment.get("SAFE_SECRETS", ""))
+    for rule in specs.rules_of(environment):
+        yield from rule.secrets
+        yield from secret_literals(rule.template)
+    replaced = specs.replacement_of(environment)
+    if replaced:
+        yield from replaced.referenced()

@@ -1,0 +1,150 @@
+"""Finds the secrets that no pod holds and no workload asks for, and those of which that cannot be known."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from node.model import routes
+from node.model.answers import Secret
+from statefulset import output
+from statefulset.cli.usage import _workloads
+from statefulset.cli.usage._demand import Demand
+from statefulset.client import discovery, merge
+from statefulset.client.errors import UNAVAILABLE, ClientError
+from statefulset.kube.errors import UnavailableError
+from statefulset.rollouts import rollouts
+
+if TYPE_CHECKING:
+    from statefulset.client.connection import Connection
+    from statefulset.client.http import Client
+
+_MAX_NAMED: Final = 10
+_PAUSE_SECONDS: Final = 0.02
+"""A store node's default rate limit allows one caller 50 requests for a rollout in a second."""
+_BLIND_SPOTS: Final = (
+    "note: this does not see people or pipelines that reveal a value, manifests that are not applied, or pods that a "
+    "program creates on demand; `safe delete` can be undone"
+)
+
+
+@dataclass
+class Survey:
+    unused: list[Secret] = field(default_factory=list)
+    unknown: dict[str, str] = field(default_factory=dict)
+    """For each secret that may have a user who could not be seen, the reason."""
+
+    def notes(self) -> list[str]:
+        by_reason: dict[str, list[str]] = {}
+        for name, reason in self.unknown.items():
+            by_reason.setdefault(reason, []).append(name)
+        lines = [
+            f"note: it is unknown whether anything uses {output.few(names, _MAX_NAMED)}: {reason}"
+            for reason, names in by_reason.items()
+        ]
+        if self.unused:
+            lines.append(_BLIND_SPOTS)
+        return lines
+
+
+def survey(client: Client, secrets: Sequence[Secret]) -> Survey:
+    """Raises ClientError if the store or the API server is unavailable."""
+    # A secret with an applier is the only record of a login in another system, even while no applier runs.
+    candidates = [secret for secret in secrets if not secret.deleted and not secret.applier]
+    result = Survey()
+    if not candidates:
+        return result
+    demand, unseen = _read_workloads(client.connection, candidates)
+    holders = _Holders(client)
+    for secret in candidates:
+        if demand.includes(secret):
+            continue
+        is_held, why_unknown = holders.look_up(secret.name)
+        if is_held:
+            continue
+        gaps = [unseen[namespace] for namespace in sorted(_namespaces(secret)) if namespace in unseen]
+        if why_unknown:
+            gaps.append(why_unknown)
+        if gaps:
+            result.unknown[secret.name] = "; ".join(dict.fromkeys(gaps))
+        else:
+            result.unused.append(secret)
+    return result
+
+
+def _namespaces(secret: Secret) -> set[str]:
+    """Return the namespaces that must be seen before a secret is called unused."""
+    return {name.partition("/")[0] for name in (secret.name, *secret.grants)}
+
+
+def _read_workloads(connection: Connection, secrets: Sequence[Secret]) -> tuple[Demand, dict[str, str]]:
+    """Return what workloads ask for, and for each namespace that was not seen in full, the reason."""
+    namespaces = {namespace for secret in secrets for namespace in _namespaces(secret)}
+    tunnel = connection.tunnel
+    if tunnel is None and _is_dev(connection):
+        return Demand(""), {}
+    if tunnel is None:
+        return Demand(""), dict.fromkeys(namespaces, "workloads can be listed only through a kubeconfig")
+    demand = Demand(tunnel.namespace)
+    try:
+        forbidden = _workloads.read(tunnel.user.session, namespaces, demand)
+    except UnavailableError as error:
+        message = f"the workloads cannot be listed: {error}"
+        raise ClientError(message, code="unavailable", exit_code=UNAVAILABLE, hint="try again") from None
+    unseen = {}
+    for namespace, plurals in forbidden.items():
+        where = "all namespaces" if namespace == "*" else namespace
+        unseen[namespace] = f"you may not list {output.few(plurals, 3)} in {where}"
+    return demand, unseen
+
+
+def _is_dev(connection: Connection) -> bool:
+    """`safe dev` has no workloads apart from its sidecars."""
+    folder = discovery.dev_folder(os.environ, os.getuid())
+    return connection.ca_file is not None and connection.ca_file.is_relative_to(folder)
+
+
+class _Holders:
+    """Asks the store nodes which secrets pods hold: all at once, or one by one for a user who has only a namespace."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._held: set[str] | None = None
+        self._absent: list[str] = []
+        try:
+            self._list_sidecars()
+        except ClientError as error:
+            if error.code != "forbidden":
+                raise
+
+    def _list_sidecars(self) -> None:
+        statuses, _ = merge.split(self._client.get_each(routes.STATUS))
+        lists, _ = merge.split(self._client.get_each(routes.SIDECARS))
+        members = {member for status in statuses for member in (*status.data.voters, *status.data.learners)}
+        servers = {answer.server for answer in lists}
+        answered = {status.data.node for status in statuses if status.server in servers}
+        self._absent = sorted(members - answered)
+        sidecars = merge.sidecars(sidecar for answer in lists for sidecar in answer.data)
+        self._held = set()
+        for sidecar in sidecars:
+            if not sidecar.left:
+                self._held.update(sidecar.placed, sidecar.want, sidecar.named, sidecar.former, sidecar.started or ())
+
+    def look_up(self, name: str) -> tuple[bool, str]:
+        """Return whether a pod is known to hold the secret, and why that knowledge is incomplete, if it is."""
+        if self._held is not None:
+            return name in self._held, _describe_absent(self._absent)
+        time.sleep(_PAUSE_SECONDS)
+        try:
+            rollout = rollouts.ask(self._client, name)
+        except ClientError as error:
+            return False, error.message
+        is_held = any(pod.counts or pod.in_use for pod in rollout.pods)
+        return is_held, _describe_absent(rollout.absent)
+
+
+def _describe_absent(members: Sequence[str]) -> str:
+    return f"there is no list of pods from the store node {', '.join(members)}" if members else ""

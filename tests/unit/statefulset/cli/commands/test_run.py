@@ -1,0 +1,66 @@
+"""What a program finds that `safe run` has started."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+
+import pytest
+
+from .....fakes.safe_command import IN_SHELL
+from ....node.api.rig import ADMIN
+
+
+@pytest.fixture(autouse=True)
+def stored(safe):
+    assert safe("put", "shop/db", "--from-json", "-", stdin=b'{"user": "app", "password": "a b\\n"}').code == 0
+
+
+def test_the_program_has_the_values_and_its_own_arguments_input_and_exit_code(safe):
+    script = 'printf "%s|" "$WHO" "$password" "$@"; cat; exit 7'
+    selection = ["-n", "shop", "db:user", "as", "WHO", "db:password"]
+    done = safe("run", *selection, "--", "sh", "-c", script, "sh", "-o", "yaml", "--", "--help", stdin=b"input")
+    assert done.error == ""
+    assert done.text == "app|a b\n|-o|yaml|--|--help|input"
+    assert done.code == 7
+
+
+def test_the_program_starts_as_it_would_without_safe(safe):
+    report = "sh -c 'echo $PPID; grep SigIgn /proc/self/status; ls /proc/self/fd; env -u password | sort'"
+
+    def seen(prefix):
+        line = f"trap '' HUP; exec {prefix} {report} 7< /dev/null"
+        return subprocess.run(["sh", "-c", line], env=safe.env, capture_output=True, check=True, timeout=60).stdout
+
+    assert seen(f"{IN_SHELL} run shop/db:password --") == seen("")
+
+
+def test_nothing_runs_after_a_refusal(safe):
+    safe("put", "shop/bad", "--field", "ld_preload", stdin=b"hunter2")
+    for item, named in (("shop/bad", "LD_PRELOAD"), ("shop/none", "shop/none"), ("shop/db:pasword", "password")):
+        done = safe("run", item, "--", "echo", "--json")
+        assert done.code == 1
+        assert done.text == ""
+        assert done.error.startswith("safe: ")
+        assert named in done.error
+        assert "hunter2" not in done.error
+
+
+def test_it_needs_the_permission_to_reveal(safe, server):
+    server.node.authorizer.rights[ADMIN] = {("*", "safesecrets", "shop", "*")}
+    assert safe("get", "shop/db").code == 0
+    assert "(forbidden)" in safe("run", "shop/db", "--", "true").error
+
+
+def test_a_command_that_cannot_start_has_the_exit_code_of_a_shell(safe):
+    assert safe("run", "shop/db", "--", "/dev/null").code == 126
+    missing = safe("run", "shop/db", "--", "KEY=hunter2")
+    assert missing.code == 127
+    assert "hunter2" not in missing.error
+    assert "no command after --" in safe("run", "shop/db", "true").error
+
+
+def test_the_largest_variable_arrives_whole(safe):
+    size = (128 << 10) - len("V=\0")
+    safe("put", "shop/big", "--from-json", "-", stdin=json.dumps({"v": "x" * size}).encode())
+    assert safe("run", "shop/big", "--", "sh", "-c", "echo ${#V}").text == f"{size}\n"

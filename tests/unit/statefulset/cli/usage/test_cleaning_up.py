@@ -1,0 +1,103 @@
+"""`safe list --unused`, `safe delete` and `safe sidecars`, with a real admin API behind an in-memory API server."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from .....fakes.installation import EVERYTHING, placed
+from ....node.api.rig import ADMIN
+from ...injector.webhook import pod
+from ..in_cluster import api, moved, safe
+
+__all__ = ["api", "safe"]  # fixtures
+pytestmark = pytest.mark.slow
+
+KINDS = {
+    "deployments": "apps",
+    "statefulsets": "apps",
+    "daemonsets": "apps",
+    "replicasets": "apps",
+    "jobs": "batch",
+    "cronjobs": "batch",
+    "replicationcontrollers": "",
+}
+
+
+def store(safe, grants):
+    declared = {name: {"value": "x", "for": [grant]} for name, grant in grants.items()}
+    assert safe("apply", "-f", "-", stdin=json.dumps({"secrets": declared}).encode()).code == 0
+
+
+def add_idle(api, plural, secret, **metadata):
+    spec = {"replicas": 0, "template": pod({"raftsafe.io/secrets": secret})}
+    if plural == "cronjobs":
+        spec = {"jobTemplate": {"spec": spec}}
+    api.cluster.put(KINDS[plural], plural, {"metadata": {"namespace": "shop", "name": "a", **metadata}, "spec": spec})
+
+
+def test_only_what_nothing_holds_or_asks_for_is_listed(safe, api, server):
+    store(safe, {f"shop/{name}": "shop/web" for name in (*KINDS, "held", "shared", "old", "spare", "gone")})
+    for plural in KINDS:
+        add_idle(api, plural, plural)
+    add_idle(api, "cronjobs", "shop/shared", namespace="other")
+    add_idle(api, "replicasets", "old", name="earlier", ownerReferences=[{"kind": "Deployment", "name": "a"}])
+    server.node.sidecars.add("api-1", {"shop/held": 1})
+    safe("delete", "shop/gone")
+    assert safe("put", "shop/login", "--generate", "--applier", "shop/applier").code == 0
+    assert safe("list", "--unused", "-o", "name").text.split() == ["shop/old", "shop/spare"]
+    page = json.loads(safe("list", "--unused", "--limit", "1", "--json").text)
+    assert page["next"] == "shop/old"
+    assert page["unknown"] == []
+
+
+def test_a_secret_is_not_unused_if_a_granted_namespace_is_hidden(safe, api):
+    store(safe, {"shop/own": "shop/web", "shop/shared": "other/web", "shop/wide": "*/web"})
+    role, binding = EVERYTHING
+    api.cluster.rights = [role]
+    for namespace in ("shop", "raftsafe"):
+        api.cluster.rights.append(binding | {"kind": "RoleBinding", "metadata": {"namespace": namespace}})
+    done = safe("list", "--unused", "-o", "name")
+    assert done.text == "shop/own\n"
+    assert "shop/shared: you may not list pods" in done.error
+    assert "in all namespaces" in done.error
+
+
+def test_a_team_needs_no_permission_for_the_whole_store(safe, server):
+    store(safe, {"payments/db": "payments/api", "payments/spare": "payments/other"})
+    server.node.sidecars.add("api-1", {"payments/db": 1})
+    server.node.authorizer.rights[ADMIN] = {("*", "safesecrets", "payments", "*")}
+    assert safe("list", "-n", "payments", "--unused", "-o", "name").text == "payments/spare\n"
+
+
+def test_nothing_is_unused_without_every_store_node_or_without_a_kubeconfig(safe, server, make_safe):
+    store(safe, {"shop/db": "shop/web"})
+    direct = make_safe(server.url)("list", "--unused")
+    assert direct.text == ""
+    assert "only through a kubeconfig" in direct.error
+    server.node.raft.voters = ("safe-0", "safe-1")
+    partial = safe("list", "--unused")
+    assert partial.text == ""
+    assert "from the store node safe-1" in partial.error
+
+
+@pytest.mark.parametrize("command", ["delete", "purge --yes"])
+def test_a_deletion_names_the_pods_that_lose_the_secret(safe, server, command):
+    store(safe, {"payments/db": "payments/api", "payments/spare": "payments/other"})
+    server.node.sidecars.add("api-1", {"payments/db": 1})
+    server.node.sidecars.add("api-2", {"payments/db": 1})
+    done = safe(*command.split(), "payments/db", "payments/spare", "-o", "name")
+    assert done.error == "warning: 2 pods lose payments/db: payments/api-1, payments/api-2\n"
+    assert done.text == "payments/db\npayments/spare\n"
+    assert safe("get", "payments/db", "--reveal").code == 1
+
+
+def test_sidecars_leaves_out_deleted_pods_and_marks_empty_ones(safe, api, server):
+    placed(api.cluster, moved("job") | {"status": {"phase": "Succeeded"}})
+    for name in ("job-abc-1", "deleted"):
+        server.node.sidecars.add(name, {"shop/db": 1}, namespace="shop", connected=False, left=True, since_ms=1 << 42)
+    server.node.sidecars.add("empty", {}, namespace="shop")
+    _, empty, ended = safe("sidecars").text.splitlines()
+    assert "has no secret" in empty
+    assert ended.startswith("shop/job-abc-1")

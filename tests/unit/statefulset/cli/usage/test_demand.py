@@ -1,0 +1,60 @@
+"""Every way in which a pod or a template asks for a secret counts as a use."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from statefulset.cli.usage._demand import Demand
+
+from ...doctor.documents import secret
+from ...injector.webhook import injected, pod
+
+SECRETS = [secret(name, grants=["shop/web"]) for name in ("shop/db", "shop/url", "other/db")]
+ALL = {each.name for each in SECRETS}
+WEB = {"name": "web", "image": "web:1", "command": ["/web"], "envFrom": [{"secretRef": {"name": "db"}}]}
+LIMITED = {"raftsafe.io/secrets": "(referenced)"}
+TEMPLATE = json.dumps([{"path": "a", "format": "template", "template": '{{ secret("db") }}'}])
+VAULT = {
+    "vault.hashicorp.com/agent-inject": "true",
+    "vault.hashicorp.com/agent-inject-secret-a": "secret/data/other/db",
+}
+WAYS = {
+    "nothing named": ({}, ALL),
+    "empty list": ({"raftsafe.io/secrets": ""}, ALL),
+    "listed": ({"raftsafe.io/secrets": "db other/db"}, {"shop/db", "other/db"}),
+    "variable": (LIMITED | {"raftsafe.io/env": "db:url"}, {"shop/db"}),
+    "file": (LIMITED | {"raftsafe.io/render": "a.env=env:other/db"}, {"other/db"}),
+    "template": (LIMITED | {"raftsafe.io/render": TEMPLATE}, {"shop/db"}),
+    "replaced": (LIMITED | {"raftsafe.io/replace-secrets": "db"}, {"shop/db"}),
+    "Vault": (VAULT, {"other/db"}),
+    "Vault without a limit": (VAULT | {"vault.hashicorp.com/agent-inject": "True"}, ALL),
+}
+
+
+def used(spec):
+    demand = Demand("raftsafe")
+    demand.add({"metadata": {"namespace": "shop"}, "spec": spec})
+    return {each.name for each in SECRETS if demand.includes(each)}
+
+
+@pytest.mark.parametrize(("annotations", "expected"), WAYS.values(), ids=WAYS)
+def test_a_template_uses_what_its_injected_pod_does(annotations, expected):
+    template = pod(annotations, containers=[WEB], serviceAccountName="web")
+    assert used({"template": template}) == expected
+    assert used({"jobTemplate": {"spec": {"template": template}}}) == expected
+    assert used(injected(template)["spec"]) == expected
+
+
+def test_another_account_uses_only_what_it_names():
+    assert used({"template": pod({}, serviceAccountName="api")}) == set()
+    assert used({"template": pod({"raftsafe.io/env": "db"}, serviceAccountName="api")}) == {"shop/db"}
+
+
+def test_a_template_with_a_mistake_keeps_its_secrets():
+    assert used({"template": pod({"raftsafe.io/secrts": "db"}, serviceAccountName="api")}) == {"shop/db"}
+
+
+def test_metadata_without_a_pod_spec_may_run_as_any_account():
+    assert used({"workflowSpec": {"podMetadata": {"annotations": {"raftsafe.io/inject": "true"}}}}) == ALL
