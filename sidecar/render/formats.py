@@ -24,6 +24,7 @@ import re
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Any, Final
 
+from sidecar.settings import _keys
 from sidecar.settings.render_rules import ALL_FIELDS, ENVIRON, MAX_VARIABLE_BYTES, RenderRule
 from sidecar.wire import _sentences, names
 
@@ -126,7 +127,7 @@ def keys(rule: RenderRule, secrets: Secrets, own_namespace: str) -> list[tuple[s
     paths = [path for path, _ in _keyed_values(rule, secrets, own_namespace)]
     if rule.format in ("json", "yaml"):
         return paths
-    return [(".".join(path) if rule.format == "properties" else _variable_name("_".join(path)),) for path in paths]
+    return [(".".join(path) if rule.format == "properties" else _keys.variable_name("_".join(path)),) for path in paths]
 
 
 def warnings(rule: RenderRule, secrets: Secrets, own_namespace: str) -> Iterator[str]:
@@ -165,23 +166,12 @@ Value = tuple[tuple[str, ...], str]
 
 
 def _keyed_values(rule: RenderRule, secrets: Secrets, own_namespace: str) -> Iterable[Value]:
-    """Yield the key path and the text of each field. Raises RenderError for a value that is not text.
-
-    A secret with only the field `value` uses its name as the key. Other fields use their own names if the rule lists
-    exactly one secret. Otherwise they are nested under the secret's name, and under its namespace if that is not the
-    pod's. The structure thus depends on the rule, and not on how many secrets exist.
-    """
-    is_single_secret = len(rule.secrets) == 1
+    """Yield the key path and the text of each field. Raises RenderError for a value that is not text."""
     for name in sorted(secrets):
-        namespace, _, base = name.partition("/")
-        prefix = (base,) if namespace == own_namespace or is_single_secret else (namespace, base)
         fields = secrets[name]
         for field in sorted(fields):
             text = as_text(fields[field], rule.base64, f"{name} field {field}")
-            if fields.keys() == {names.PLAIN_FIELD}:
-                yield prefix, text
-            else:
-                yield ((field,) if is_single_secret else (*prefix, field)), text
+            yield _keys.path(rule, name, field, fields, own_namespace), text
 
 
 def as_text(data: bytes, base64: bool, description: str) -> str:
@@ -259,7 +249,7 @@ def escaped_property(text: str) -> str:
 
 def _variables(values: list[Value]) -> dict[str, str]:
     """Map the values to environment variable names. Raises RenderError if two get the same name."""
-    return _flatten(values, lambda path: _variable_name("_".join(path)))
+    return _flatten(values, lambda path: _keys.variable_name("_".join(path)))
 
 
 def _oversized(variables: Mapping[str, str]) -> list[str]:
@@ -269,12 +259,6 @@ def _oversized(variables: Mapping[str, str]) -> list[str]:
 
 def _too_large_message(key: str) -> str:
     return f"{key} exceeds {MAX_VARIABLE_BYTES} bytes, and Linux cannot start a program with such a variable"
-
-
-def _variable_name(text: str) -> str:
-    """Convert text to a variable name (XBD 8.1): upper case, with `_` for invalid characters and before a digit."""
-    name = re.sub(r"[^A-Z0-9_]", "_", text.upper())
-    return f"_{name}" if name[:1].isdigit() else name
 
 
 def _flatten(values: list[Value], key_of: Callable[[tuple[str, ...]], str]) -> dict[str, str]:

@@ -28,6 +28,8 @@ def unknown(words: list[str]) -> list[str]:
     command: click.Command = group.safe
     wrong, rest = [], iter(words)
     for word in rest:
+        if word == "--":  # the rest is another program's
+            break
         context = click.Context(command)
         if re.match("--?[a-z]", word):
             options = {

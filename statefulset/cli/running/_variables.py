@@ -6,14 +6,17 @@ start unattended. Here a user can correct the command, so a collision is refused
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from sidecar.render import formats
-from sidecar.settings import render_rules
+from sidecar.settings import _keys, render_rules
 from sidecar.settings.render_rules import ALL_FIELDS, RenderRule, Variable
 from statefulset.cli.running._reserved import is_reserved
 from statefulset.client.errors import REFUSED, ClientError, usage
+from statefulset.injector.annotations import qualified_name
+
+Secrets = Mapping[str, Mapping[str, bytes]]
+"""The revealed fields of each secret."""
 
 
 @dataclass(frozen=True)
@@ -48,7 +51,7 @@ def select(words: Sequence[str], namespace: str | None) -> Selection:
         if any("/" not in item.secret for item in items):
             raise usage("a secret has no namespace", "write NAMESPACE/NAME, or put -n NAMESPACE after `run`")
         namespace = items[0].secret.partition("/")[0]
-    qualified = [item._replace(secret=formats.qualified(item.secret, namespace)) for item in items]
+    qualified = [item._replace(secret=qualified_name(item.secret, namespace)) for item in items]
     return Selection(list(dict.fromkeys(qualified)), namespace)
 
 
@@ -61,7 +64,7 @@ def _parse(text: str) -> Sequence[Variable]:
     return rule.variables or [Variable(secret) for secret in rule.secrets]
 
 
-def assign(selection: Selection, secrets: formats.Secrets) -> dict[str, bytes]:
+def assign(selection: Selection, secrets: Secrets) -> dict[str, bytes]:
     """Return the value of each variable. Raises ClientError."""
     explicit = [item for item in selection.items if item.name]
     implicit = list(_implicit(selection, secrets))
@@ -85,7 +88,7 @@ def assign(selection: Selection, secrets: formats.Secrets) -> dict[str, bytes]:
     return {name: _value(item, secrets) for name, item in chosen.items()}
 
 
-def _implicit(selection: Selection, secrets: formats.Secrets) -> Iterator[Variable]:
+def _implicit(selection: Selection, secrets: Secrets) -> Iterator[Variable]:
     """Yield the variables whose names the writer of a secret has chosen."""
     whole = tuple(item.secret for item in selection.items if not item.field)
     rule = RenderRule("", render_rules.ENVIRON, whole)
@@ -94,8 +97,9 @@ def _implicit(selection: Selection, secrets: formats.Secrets) -> Iterator[Variab
         if item.field == ALL_FIELDS:
             yield from (Variable(item.secret, field, field) for field in fields)
         elif not item.field:
-            keys = formats.keys(rule, {item.secret: dict.fromkeys(fields, b"")}, selection.namespace)
-            yield from (Variable(item.secret, field, name) for field, (name,) in zip(fields, keys, strict=True))
+            for field in fields:
+                path = _keys.path(rule, item.secret, field, fields, selection.namespace)
+                yield Variable(item.secret, field, _keys.variable_name("_".join(path)))
 
 
 def _refuse_reserved(items: Sequence[Variable]) -> None:
@@ -111,7 +115,7 @@ def _refuse_reserved(items: Sequence[Variable]) -> None:
     )
 
 
-def _value(item: Variable, secrets: formats.Secrets) -> bytes:
+def _value(item: Variable, secrets: Secrets) -> bytes:
     fields = secrets[item.secret]
     if item.field not in fields:
         hint = f"its fields are: {', '.join(sorted(fields))}"

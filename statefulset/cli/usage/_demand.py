@@ -14,12 +14,13 @@ from node.model import pods as specs
 from node.model._documents import Document
 from node.model._pod import decode
 from node.model.answers import Secret
-from sidecar.render.foreign import secret_literals
 from sidecar.wire import names
 from statefulset.injector import merge, vault
 from statefulset.injector.annotations import INJECT, PREFIX, PodDenied, list_items
 
 _WORD: Final = re.compile(r"[a-z0-9./-]+")
+_QUOTED: Final = re.compile(r"""(?<=["'])[a-z0-9./-]+(?=["'])""")
+"""In a template, any string may be a secret's name."""
 
 
 class Demand:
@@ -106,7 +107,7 @@ def _from_settings(environment: Mapping[str, str]) -> Iterator[str]:
     yield from list_items(environment.get("SAFE_SECRETS", ""))
     for rule in specs.rules_of(environment):
         yield from rule.secrets
-        yield from secret_literals(rule.template)
+        yield from _QUOTED.findall(rule.template)
     replaced = specs.replacement_of(environment)
     if replaced:
         yield from replaced.referenced()
