@@ -26,6 +26,7 @@ from node.model import patterns, routes
 from node.model.answers import Value
 from node.model.answers_changes import Written
 from node.model.attributes import KEPT, NONE, WINDOW_KEPT, Attributes, merge
+from node.model.levels import Level
 from node.model.queries import ValueQuery
 from node.model.requests import Nothing, Patch
 from node.store import canary_transitions, commands, quotas
@@ -196,7 +197,10 @@ async def patch(api: AdminApi, call: Call[Patch, Nothing]) -> Written:
     """Change or remove single fields or attributes of a secret, or promote or resume its canary."""
     if call.body.resume:
         context.current().changes[call.name] = {"fields_set": [], "resumed": True}  # audited even if rejected
-        return await api.commit(commands.Resume(**api.origin(call), name=call.name, if_version=call.body.if_version))
+        resume = commands.Resume(**api.origin(call), name=call.name, if_version=call.body.if_version)
+        if api.services.store.level >= Level.AUTHORS:
+            resume = replace(resume, unchecked=call.body.unchecked)
+        return await api.commit(resume)
     await require_right_for_applier(api, call.name, call.body)
     api.check_pause(call.body.pause)
     name = call.name

@@ -101,6 +101,13 @@ _Canary = Annotated[
         hint="true: one pod gets it first, then a quarter, then all",
     ),
 ]
+MAX_UNCHECKED: Final = 64
+_Workload = Annotated[str, Meta(max_length=400, pattern=f"^[!-~]+{END}")]
+_Unchecked = Annotated[
+    tuple[_Workload, ...],
+    Meta(max_length=MAX_UNCHECKED),
+    about("With `resume`: namespace/Kind/name of the workloads that your check has left out. The outcome names them."),
+]
 _Pause = Annotated[
     bool,
     about(
@@ -210,6 +217,7 @@ class Patch(Request, Attributes, frozen=True, kw_only=True):
     canary: _Canary = False
     pause: _Pause = False
     resume: Annotated[bool, about("Let a paused canary continue. Nothing else may change.")] = False
+    unchecked: _Unchecked = ()
 
     def check(self) -> None:
         _check_pause(self)
@@ -222,6 +230,8 @@ class Patch(Request, Attributes, frozen=True, kw_only=True):
             raise Rejected("promote cannot be combined with other changes", hint="send two requests")
         if self.resume and (changes or self.promote):
             raise Rejected("resume cannot be combined with other changes", hint="send two requests")
+        if self.unchecked and not self.resume:
+            raise Rejected("only a resume can name unchecked workloads", hint="set resume to true too")
         if not (changes or self.promote or self.resume):
             raise Rejected("there is nothing to change", hint='for example, {"fields": {"password": "<base64>"}}')
 

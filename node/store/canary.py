@@ -159,6 +159,9 @@ class Canary(Stored, frozen=True):
     last: Annotated[LastWorkloads, since(Level.FIRST_PODS)] = ()
     """The workloads that are not restarted yet, although `restart_stage` is "all"."""
     pause: Annotated[Pause, since(Level.PAUSES)] = ""
+    unchecked: Annotated[Unchecked, since(Level.AUTHORS)] = ()
+    """The workloads that were left out by the check which resumed it. They join `Record.skipped` only at the end,
+    because a running canary does not wait for a skipped workload."""
 
     @property
     def is_paused(self) -> bool:

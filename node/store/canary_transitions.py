@@ -17,11 +17,12 @@ from msgspec.structs import asdict, replace
 
 from node.errors import Rejected
 from node.model.attributes import RECIPE, Attributes, merge
+from node.model.evidence import UNCHECKED
 from node.model.levels import Level
 from node.store import commands as c
 from node.store._authors import AUTOMATIC_UNDO
 from node.store.applier_transitions import change_for_older
-from node.store.canary import MAX_ACCOUNTS, MAX_PODS, Canary, Contents, Pause, Wave
+from node.store.canary import MAX_ACCOUNTS, MAX_PODS, MAX_SKIPPED, Canary, Contents, Pause, Skipped, Wave
 from node.store.outcomes import refusal
 from node.store.records import DELETED, UNDONE, UNTRIED, Limits, Record, history_after, trim_history
 from node.store.rotation import Rotation, failed_in_canary, fit_rotation
@@ -70,7 +71,7 @@ def begin(old: Record, put: c.Put, index: int, level: int) -> Canary | None:
     pause = _pause(running, put)
     # Take over the running canary with its pods. Service accounts must be admitted again for the new version.
     if running is not None and (running.wave < Wave.ALL_PODS or put.purpose in ("join", "continue")):
-        running = running.without_restarts()
+        running = replace(running.without_restarts(), unchecked=())
         return replace(running, version=version, index=index, since_ms=put.t, contents=contents, pause=pause)
     return Canary(
         version, old.version, old.attributes, index, put.t, rotation=old.rotation, contents=contents, pause=pause
@@ -173,6 +174,8 @@ def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
         widened = replace(widened, third=index)
     has_passed = command.wave > Wave.ALL_PODS
     skipped = record.skipped if command.skipped is None else command.skipped
+    if has_passed:
+        skipped = _with_unchecked(skipped, canary)
     return replace(
         record,
         canary=None if has_passed else replace(widened, tried=canary.tried or command.tried),
@@ -193,11 +196,18 @@ def _with_paused_pods(name: str, canary: Canary, pods: tuple[str, ...], index: i
     return replace(canary, pods=tuple((pod, admitted_at.get(pod, index)) for pod in pods))
 
 
-def resume(record: Record, t: int, index: int) -> Record:
+def _with_unchecked(skipped: Skipped, canary: Canary) -> Skipped:
+    """Add the workloads that the user's check has left out, unless they are named for another reason."""
+    named = dict(skipped)
+    added = [(workload, UNCHECKED) for workload in canary.unchecked if workload not in named]
+    return (*skipped, *added)[:MAX_SKIPPED]
+
+
+def resume(record: Record, t: int, index: int, unchecked: tuple[str, ...] = ()) -> Record:
     """Return the record after its paused canary is resumed. Raises Rejected if it has none."""
     if record.trying is None or not record.trying.is_paused:
         raise refusal("conflict", f"{record.name} has no paused canary", f"check it: safe rollout status {record.name}")
-    canary = replace(record.trying, pause="resumed", since_ms=t)
+    canary = replace(record.trying, pause="resumed", since_ms=t, unchecked=unchecked)
     return replace(record, canary=canary, updated_ms=t, index=index, waves=(index, record.edited))
 
 
@@ -256,7 +266,7 @@ def undo(
         # If the secret was deleted before the canary began, it is deleted again.
         deleted=settled_version.mark == DELETED,
         attributes=canary.attributes,
-        canary=replace(canary, since_ms=t, undone=True, why=why, rotation=None, first_pods=(), last=()),
+        canary=replace(canary, since_ms=t, undone=True, why=why, rotation=None, first_pods=(), last=(), unchecked=()),
         rotation=fit_rotation(rotation, canary.attributes, settled_version.created_ms),
     )
     return undone if fallback is None else replace(undone, **asdict(fallback))

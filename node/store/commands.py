@@ -28,6 +28,7 @@ from node.store.canary import (
     PausedPods,
     RestartStage,
     Skipped,
+    Unchecked,
     Wave,
 )
 from node.store.columns import FieldBits, Generation, Sealed, Sizes, Stored, Wrapped, WriteId
@@ -278,6 +279,8 @@ class Resume(_Guarded, frozen=True, kw_only=True, tag="resume"):
     """Lets a paused canary continue."""
 
     since: ClassVar[int] = Level.PAUSES
+    unchecked: Annotated[Unchecked, since(Level.AUTHORS)] = ()
+    """The workloads that the user's check has left out."""
 
 
 class Undo(_Guarded, frozen=True, kw_only=True, tag="undo"):

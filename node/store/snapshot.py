@@ -178,7 +178,8 @@ def estimate(state: State) -> int:
 
 
 def _canary_bytes(canary: Canary) -> int:
-    workload_bytes = len(canary.first_pods) * _MAX_FIRST_POD_BYTES + len(canary.last) * MAX_SKIPPED_BYTES
+    name_count = len(canary.last) + len(canary.unchecked)
+    workload_bytes = len(canary.first_pods) * _MAX_FIRST_POD_BYTES + name_count * MAX_SKIPPED_BYTES
     return 4352 + 336 * len(canary.pods) + workload_bytes + patterns_weight(canary.attributes)
 
 

@@ -344,7 +344,7 @@ def _record_after_guarded(
     if isinstance(command, c.Delete):
         return replace(record, deleted=True, updated_ms=command.t, index=index)
     if isinstance(command, c.Resume):
-        return canaries.resume(record, command.t, index)
+        return canaries.resume(record, command.t, index, command.unchecked)
     if isinstance(command, c.Undo):
         _check_still_current(state, command)
         author = _authors.of_undo(command.actor)

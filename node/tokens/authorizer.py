@@ -123,7 +123,7 @@ class Authorizer:
                 hint="send the token exactly as it is in its file",
             )
         if await self._verifier.is_from_this_cluster(token):
-            await self._verifier.verify(token)
+            await self._verify_offline(token)
             return self._require_user(await self._look_up(self._users, (token, self._audience)))
         if (token, None) not in self._users:
             self._charge_unknown_token()
@@ -133,9 +133,25 @@ class Authorizer:
             raise Rejected(
                 f"the token of {user.name} was issued for the API server, not for this store",
                 code="token_audience",
-                hint=f"create one with kubectl create token NAME --audience {self._audience}",
+                hint=self._audience_hint,
             )
         return user
+
+    async def _verify_offline(self, token: str) -> None:
+        try:
+            await self._verifier.verify(token)
+        except Rejected as error:
+            if error.code == "token_audience":
+                error.hint = self._audience_hint  # the verifier's own is for a sidecar
+            raise
+
+    @property
+    def _audience_hint(self) -> str:
+        return (
+            f"create one with `kubectl create token NAME --audience {self._audience}`, or project it; in a kubeconfig, "
+            "it needs the API server's audience as a second --audience, which is usually the issuer in "
+            "`kubectl get --raw /.well-known/openid-configuration`"
+        )
 
     async def team_of(self, token: str) -> str:
         """Return the namespace of a service account token that passes offline verification, and "" for any other

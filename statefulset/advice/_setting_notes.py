@@ -151,6 +151,23 @@ def about_window(write: Write, answer: Answer, now_ms: int) -> Iterator[Note]:
         yield from about_later_start(answer, request, now_ms, canary=is_tried)
 
 
+def about_expiry_in_pause(write: Write, answer: Answer, now_ms: int) -> Iterator[Note]:
+    """Warn if the value that the other pods keep during a pause expires, because a pause has no time limit."""
+    stored = write.stored
+    if stored is None or stored.deleted or not stored.expires_ms:
+        return
+    if not write.request.pause or not write.changes_values(answer) or answer.undone:
+        return
+    if isinstance(answer, Written) and answer.nothing_to_try:
+        return
+    end = output.when(stored.end_ms)
+    if stored.has_expired(now_ms):
+        text = f"the previous value of {write.name} expired at {end}, so the pods outside the pause have none"
+    else:
+        text = f"the previous value of {write.name} expires at {end}, and the pods outside the pause then lose it"
+    yield Note(NOT_DELIVERED, f"{text}; do not leave the canary paused")
+
+
 def about_later_start(answer: Answer, change: Attributes, now_ms: int, *, canary: bool) -> Iterator[Note]:
     """Warn if the not-before time of a change to an existing secret takes it from the pods that have it.
 

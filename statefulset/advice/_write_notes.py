@@ -55,6 +55,7 @@ def after(write: Write, answer: Answer, now_ms: int) -> Iterator[Note]:
         yield from _field_notes.about_patched_fields(write)
         yield from _field_notes.about_generated_once(write)
     yield from _setting_notes.about_window(write, answer, now_ms)
+    yield from _setting_notes.about_expiry_in_pause(write, answer, now_ms)
     yield from _input_notes.about_patterns(write.generated)
     if any(write.request.given().values()):  # clearing a setting causes no conflict
         kept = None if write.is_put else write.stored  # a put draws new values

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from node.model import queries, routes, shell
 from node.model.answers import HIDDEN, WORKLOAD_STATES, Canary, CanaryWorkload, Standing
-from node.model.evidence import SLOW_PROBES
+from node.model.evidence import SLOW_PROBES, UNCHECKED
 from node.model.field_changes import UNREAD
 from node.model.workloads import delete_command
 from sidecar.wire import _sentences
@@ -83,7 +83,7 @@ def describe_canary(canary: Canary, namespace: str = "", *, foreign: bool = Fals
 
 def describe_decision(secret: str) -> str:
     """Name the two commands that end a pause."""
-    return f"to continue: `safe rollout resume {secret}`; to go back: `safe rollout undo {secret}`"
+    return f"to continue: `safe rollout resume {secret} --check COMMAND`; to go back: `safe rollout undo {secret}`"
 
 
 def describe_first_pods(canary: Canary, namespace: str = "") -> str:
@@ -100,6 +100,11 @@ def name_workload(workload: str, namespace: str = "") -> str:
         return "a workload in another namespace"
     kind, _, name = kind_and_name.partition("/")
     return f"{kind} {own_namespace}/{name}"
+
+
+def name_workloads(workloads: Iterable[str], namespace: str = "") -> str:
+    """Name every one of these workloads, as `name_workload` does."""
+    return ", ".join(dict.fromkeys(name_workload(workload, namespace) for workload in workloads))
 
 
 def is_in_wave(pod: Standing) -> bool:
@@ -152,13 +157,16 @@ def describe_workloads(workloads: Iterable[CanaryWorkload], namespace: str = "")
 
 
 def describe_skipped(skipped: Sequence[CanaryWorkload], namespace: str = "") -> list[str]:
-    """Return a line each about the workloads that a canary has skipped, slow probes, and fields that no pod reads."""
-    workloads = describe_workloads((entry for entry in skipped if entry.reason not in (UNREAD, SLOW_PROBES)), namespace)
+    """Return a line each about skipped workloads, unchecked ones, slow probes, and fields that no pod reads."""
+    untried = [entry for entry in skipped if entry.reason not in (UNREAD, SLOW_PROBES, UNCHECKED)]
+    workloads = describe_workloads(untried, namespace)
+    unchecked = name_workloads((entry.workload for entry in skipped if entry.reason == UNCHECKED), namespace)
     slow = describe_workloads((entry for entry in skipped if entry.reason == SLOW_PROBES), namespace)
     fields = [entry.workload.rpartition("/")[2] for entry in skipped if entry.reason == UNREAD]
     unread = f"untried fields, which no pod is known to read: {output.few(fields, MAX_WORKLOADS_SHOWN)}"
     lines = (
         workloads and f"did not try it: {workloads}",
+        unchecked and f"not checked: {unchecked}",
         slow and f"not proved: {slow}; keep the old value valid until those could have acted",
         unread if fields else "",
     )

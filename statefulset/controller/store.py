@@ -154,7 +154,8 @@ class Store:
         consumers = evidence.ask_consumers(self._client, name)
         rollout = self.rollout(name)
         namespace = name.partition("/")[0]
-        gaps = [*evidence.describe_gaps(rollout, consumers, namespace), *whole_restarts.describe(consumers, namespace)]
+        gaps = evidence.describe_gaps(rollout, consumers, namespace)
+        gaps += whole_restarts.describe(consumers, namespace, pause=rollout.is_paused)
         return canaries.describe_skipped(rollout.skipped, namespace) + gaps
 
     def sidecars(self) -> Sidecars:

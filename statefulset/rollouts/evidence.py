@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from node.model import routes
 from node.model.answers import HIDDEN, Standing
 from node.model.answers_consumers import HIDDEN_NOT_REPLACED, Consumer, Consumers
-from node.model.evidence import NOTIFY_KINDS, SLOW_PROBES, Gap, PodFacts, Proof, proof_of, reported_facts
+from node.model.evidence import NOTIFY_KINDS, SLOW_PROBES, UNCHECKED, Gap, PodFacts, Proof, proof_of, reported_facts
 from statefulset import output
 from statefulset.client import canaries, merge
 from statefulset.client.errors import ClientError
@@ -222,7 +222,8 @@ def describe_unproved(rollout: Rollout, consumers: Consumers) -> list[str]:
             causes.append((subject, HIDDEN_NOT_REPLACED))
         elif gap in EXPLANATIONS:
             causes.append((subject, EXPLANATIONS[gap].partition("; ")[0]))
-    skipped = {canaries.name_workload(each.workload) for each in rollout.skipped if each.reason != SLOW_PROBES}
+    untried = [each for each in rollout.skipped if each.reason not in (SLOW_PROBES, UNCHECKED)]
+    skipped = {canaries.name_workload(each.workload) for each in untried}
     lines = grouped((subject, f"({cause})") for subject, cause in causes if subject not in skipped)
     unchecked = [f"workloads that could not be checked ({consumers.error})"] if consumers.error else []
     return [f"not proved: {line}" for line in (*lines, *unchecked)]

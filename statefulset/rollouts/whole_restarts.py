@@ -10,6 +10,10 @@ from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod, NotHeld
 from statefulset.rollouts.evidence import grouped
 
+_WITHOUT_PAUSE: Final = "cannot try the value in one pod first, so a change restarts all pods"
+_WITH_PAUSE: Final = (
+    "cannot spare a pod, so the pause either leaves it out, or restarts it for one pod to try the value"
+)
 _EXPLANATIONS: Final[dict[str, str]] = {
     NoFirstPod.SINGLE_REPLICA: "it has one replica; run two or more",
     NoFirstPod.TOO_FEW_READY: "fewer than two of its pods are Ready; wait for `kubectl rollout status`",
@@ -44,8 +48,9 @@ def holding(consumers: Consumers) -> set[str]:
     return {_name(pod) for pod in held if not pod.no_first_pod and not pod.unnamed}
 
 
-def describe(consumers: Consumers, namespace: str = "") -> list[str]:
+def describe(consumers: Consumers, namespace: str = "", *, pause: bool = False) -> list[str]:
     """Return one sentence for each reason, with its workloads. With `namespace`, those of others are not named."""
+    result = _WITH_PAUSE if pause else _WITHOUT_PAUSE
     sentences = []
     for pod in _restarted(consumers):
         if pod.no_first_pod:
@@ -56,5 +61,5 @@ def describe(consumers: Consumers, namespace: str = "") -> list[str]:
                 if pod.has_probe and not pod.holds:
                     why += "; if it serves HTTP, `raftsafe.io/verify` with `hold=yes` lets one new pod go first"
             subject = "a workload in another namespace" if is_foreign else _name(pod)
-            sentences.append((subject, f"cannot try the value in one pod first, so a change restarts all pods: {why}"))
+            sentences.append((subject, f"{result}: {why}"))
     return grouped(sentences)

@@ -58,14 +58,17 @@ class _Notes:
     is_paused: bool = False
 
 
-def note_put(client: Client, name: str, *, with_plan: bool = True, consumers: Consumers | None = None) -> None:
+def note_put(
+    client: Client, name: str, *, with_plan: bool = True, consumers: Consumers | None = None, version: int = 0
+) -> None:
     """Warn of the ways in which a wrong value could pass the canary of a secret, after saying how that proceeds.
 
-    The secret's `consumers` are listed unless the caller has them.
+    The secret's `consumers` are listed unless the caller has them. `version` is the one that was written.
     """
     notes = _fetch_notes(client, name, time.monotonic() + TIMEOUT_SECONDS, consumers)
     if with_plan and notes.is_paused:
-        output.note(f"{notes.plan}; next: safe rollout resume {name} --check COMMAND")
+        guard = f" --if-version {version}" if version else ""
+        output.note(f"{notes.plan}; next: safe rollout resume {name} --check COMMAND{guard}")
     elif with_plan and notes.plan:
         output.note(f"{notes.plan}; follow it: safe rollout status {name} --wait")
     for warning in notes.warnings:

@@ -85,7 +85,13 @@ def _warn_of_new_secret(client: Client, name: str) -> None:
 
 
 def warn_of_fields(
-    client: Client, stored: Secret | None, sizes: Mapping[str, int | None], *, canary: bool, is_patch: bool = False
+    client: Client,
+    stored: Secret | None,
+    sizes: Mapping[str, int | None],
+    *,
+    canary: bool,
+    is_patch: bool = False,
+    pause: bool = False,
 ) -> Listing | None:
     """Warn of the fields that a write adds or changes, and that no pod reads. With a canary, also warn of workloads in
     which no pod can go first. Return the consumers if they were listed.
@@ -102,7 +108,7 @@ def warn_of_fields(
     consumers = _ask_consumers(client, stored)
     output.note_each(_field_notes.about_unread_fields(stored, changes, consumers, canary=canary))
     if canary:
-        _warn_of_whole_restarts(stored.name, consumers)
+        _warn_of_whole_restarts(stored.name, consumers, pause=pause)
     return Listing(stored, consumers, time.monotonic())
 
 
@@ -128,10 +134,10 @@ def _ask_consumers(client: Client, stored: Secret) -> Consumers:
     return _in_time(ask, Consumers(error="timed out"))
 
 
-def _warn_of_whole_restarts(name: str, consumers: Consumers) -> None:
+def _warn_of_whole_restarts(name: str, consumers: Consumers, *, pause: bool = False) -> None:
     from statefulset.rollouts import whole_restarts  # slow to import
 
-    for warning in whole_restarts.describe(consumers):
+    for warning in whole_restarts.describe(consumers, pause=pause):
         output.note(f"warning: {name}: {warning}")
     if consumers.error:
         output.note(f"warning: {name}: it is unknown whether one pod can go first in each workload: {consumers.error}")

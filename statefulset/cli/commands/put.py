@@ -93,7 +93,7 @@ def _note_canary(client: Client, report: Report, write: Write, answer: Written, 
         from statefulset.cli.advice import canary_notes  # slow to import, and only a canary needs it
 
         consumers = write_warnings.consumers_after(report.listings.get(name), write.request, write.grants)
-        canary_notes.note_put(client, name, with_plan=with_plan, consumers=consumers)
+        canary_notes.note_put(client, name, with_plan=with_plan, consumers=consumers, version=answer.version)
 
 
 def _was_revived_untried(client: Client, write: Write) -> bool:
@@ -170,7 +170,7 @@ def put(
 
     named = _named_fields(sources)
     if named:  # warn before the prompt, where the user can still stop
-        report.check_fields(read_once(), named, canary=canary)
+        report.check_fields(read_once(), named, canary=canary, pause=pause)
     elif canary:
         read_once()  # it warns if the name is new
     values = FieldValues(Sources(**sources), in_store=attributes.rotates(change))
@@ -244,7 +244,7 @@ def patch(
         _require_field_name(stored, sources)
         named = _named_fields(sources)
         if named:  # warn before the prompt, where the user can still stop
-            report.check_fields(stored, named, canary=canary)
+            report.check_fields(stored, named, canary=canary, pause=pause)
         values = FieldValues(Sources(**sources), in_store=in_store)
     if stored is not None and values is not None and in_store:
         kept_patterns = {field: pattern for field, pattern in stored.patterns.items() if field not in remove}

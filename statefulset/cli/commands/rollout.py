@@ -24,7 +24,7 @@ import click
 from click.core import ParameterSource
 
 from node.model import requests, routes, shell
-from node.model.answers import Canary, Secret
+from node.model.answers import Canary
 from sidecar.wire import reasons
 from statefulset import output, signals
 from statefulset.cli import answers, effects, options, parsing, spellings
@@ -32,7 +32,7 @@ from statefulset.cli.advice import cluster_notes
 from statefulset.cli.rollouts import _status
 from statefulset.cli.rollouts.patience import Patience
 from statefulset.client import canaries
-from statefulset.client.errors import INTERRUPTED, REFUSED, UNAVAILABLE, ClientError
+from statefulset.client.errors import INTERRUPTED, REFUSED, UNAVAILABLE, ClientError, usage
 
 if TYPE_CHECKING:
     from node.model.answers_changes import Written
@@ -265,33 +265,53 @@ def _exit_unless_complete(ctx: click.Context, name: str, progress: Rollout) -> N
 @rollout.command(short_help="Let a paused canary continue, if your check passes.")
 @options.secret_argument
 @click.option("--check", metavar="COMMAND", help="Run this shell command for each first pod, and let it decide.")
+@click.option(
+    "--workload",
+    "workloads",
+    metavar="NAME",
+    multiple=True,
+    help="With --check: check only this workload, as NAME, KIND/NAME or NAMESPACE/NAME. Repeatable.",
+)
 @options.if_version_option
-@options.custom_timeout_option("How long --check waits for the first pods. By default, while they make progress.")
+@options.custom_timeout_option(
+    "How long --check may take, COMMAND included. By default, it waits while pods make progress, and for COMMAND."
+)
 @options.json_option
 @click.pass_context
 def resume(
-    ctx: click.Context, name: str, check: str | None, if_version: int | None, timeout: float, as_json: bool
+    ctx: click.Context,
+    name: str,
+    check: str | None,
+    if_version: int | None,
+    timeout: float,
+    as_json: bool,
+    workloads: tuple[str, ...] = (),
 ) -> None:
     """Let the canary of `safe put --canary --pause` continue with its usual stages.
 
-    --check first waits until the first pods are Ready with the new value. It then runs COMMAND on this machine for each
-    of them, with POD_NAMESPACE and POD_NAME in its environment. If every run succeeds, the canary continues. If one
-    fails, the value is undone. For a SafeSecret, --check waits until its spec is stored, and fails if that is refused.
+    --check runs COMMAND on this machine for one pod of each workload, as soon as that pod uses the new value, with
+    POD_NAMESPACE and POD_NAME in its environment. If every run succeeds, the canary continues, and the workloads that
+    were not checked are named. If one fails, the value is undone, unless the pod was removed meanwhile: its successor
+    is then checked. For a SafeSecret, --check waits until its spec is stored, and fails if that is refused.
+
+    In a pipeline, pass the version of your put as --if-version, because another job may have replaced it.
 
     \b
-      safe rollout resume shop/payments --check ./smoke-test
+      safe rollout resume shop/payments --if-version 4 --check ./smoke-test --workload web
 
     \b
     Exit codes with --check:
       0  The canary continues, or there was nothing to check, as for an
          unchanged value or a first version.
       1  The value was undone or replaced, or its canary has no pause.
-      2  COMMAND could not start. The canary stays paused.
-      3  The first pods are not Ready with the value, or COMMAND was
-         interrupted. The canary stays paused.
+      2  COMMAND could not start, or exited with 126 because it cannot tell.
+         The canary stays paused.
+      3  No pod, or none of a --workload, is Ready with the value, or COMMAND
+         was interrupted or timed out. The canary stays paused.
     """
-    from statefulset.cli.rollouts import _check, _check_command, _declared
+    from statefulset.cli.rollouts import _check, _check_command, _check_pods, _check_results, _declared
 
+    _require_usable_workloads(workloads, check)
     if check is None:
         with options.client(timeout) as client:
             answer = client.send(routes.PATCH_SECRET, name, requests.Patch(resume=True, if_version=if_version))
@@ -305,18 +325,29 @@ def resume(
         with _explaining_interrupt("Stopped. Nothing was checked."):
             _declared.wait_until_stored(client, name, deadline)
         secret = answers.read_before_change(client, name)
-        why_not_needed = _check.why_not_needed(secret, if_version)
+        why_not_needed = _check.why_not_needed(client, secret, if_version)
         if why_not_needed:
             _show_nothing_to_check(name, secret.version, why_not_needed, as_json)
             return
+        has_timeout = ctx.get_parameter_source("timeout") is not ParameterSource.DEFAULT
+        checks = _check_pods.PodChecks(check, workloads, deadline if has_timeout else None)
         with _explaining_interrupt("Stopped. The canary stays paused."):
-            progress = _watch_until_paused(ctx, client, secret, deadline)
-            failure = _check.run(check, progress, secret.version)
-        if failure is None:
-            answer = _check.resume(client, name, secret.version)
-        else:
-            _check.undo(client, name, secret.version, failure)
+            verdict = checks.run(client, name, secret.version)
+        if isinstance(verdict, _check_results.FailedCheck):
+            _check.undo(client, name, secret.version, verdict)
+        answer = _check.resume(client, name, secret.version, verdict)
+    if verdict.unchecked:
+        # Standard output has only the JSON, if that is asked for.
+        show = output.note if as_json else output.say
+        show(f"not checked: {canaries.name_workloads(verdict.unchecked)}")
     _show_resumed(name, answer, as_json)
+
+
+def _require_usable_workloads(workloads: tuple[str, ...], check: str | None) -> None:
+    if workloads and check is None:
+        raise usage("--workload needs --check", "nothing was changed; a resume always concerns all workloads")
+    if not all(workload.strip() for workload in workloads):
+        raise usage("--workload has no name", "nothing was changed; to check all workloads, omit the option")
 
 
 def _show_resumed(name: str, answer: Written, as_json: bool) -> None:
@@ -329,19 +360,6 @@ def _show_nothing_to_check(name: str, version: int, why: str, as_json: bool) -> 
         output.say_json({"name": name, "version": version, "nothing_to_check": True})
     else:
         output.say(f"nothing to check: {why}")
-
-
-def _watch_until_paused(ctx: click.Context, client: Client, secret: Secret, deadline: float) -> Rollout:
-    from statefulset.cli.rollouts import _canary_story, _check
-
-    return watch(
-        client,
-        secret.name,
-        deadline,
-        follows_canary=ctx.get_parameter_source("timeout") is ParameterSource.DEFAULT,
-        story=_canary_story.CanaryStory(),
-        until=lambda progress: _check.has_moved_on(progress, secret.version),
-    )
 
 
 @rollout.command(short_help="Finish a running canary now.")

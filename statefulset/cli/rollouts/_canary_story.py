@@ -171,7 +171,9 @@ def describe_pause(rollout: Rollout) -> str:
         return f"{text}, only {pods}" if pods else text
     if not pods:
         return f"no pod has version {version}"
-    return f"version {version} is only in {pods}"
+    text = f"version {version} is only in {pods}"
+    without_pod = canaries.name_workloads(each.workload for each in rollout.pause.workloads or () if not each.pod)
+    return f"{text}, and in no pod of {without_pod}" if without_pod else text
 
 
 def _held_pods(rollout: Rollout) -> Iterator[_Line]:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from node.model.answers import APPLIER_CAUSES, WORKLOAD_STATES, Canary, Standing
+from node.model.answers import APPLIER_CAUSES, WORKLOAD_STATES, Canary, CanaryWorkload, Standing
+from node.model.evidence import SLOW_PROBES
 from sidecar.wire import reasons
 from statefulset import output
 from statefulset.client import canaries
@@ -17,7 +18,8 @@ MAX_NAMES_SHOWN: Final = 5
 
 def summarize(progress: Rollout) -> str:
     """Summarize the rollout in one line, with what its canary waits for."""
-    waiting = f"; waiting: {canaries.describe_workloads(progress.waiting)}" if progress.waiting else ""
+    awaited = _awaited(progress)
+    waiting = f"; waiting: {canaries.describe_workloads(awaited)}" if awaited else ""
     if progress.is_held:
         cause = applier_cause(progress)
         why = f" (the applier {APPLIER_CAUSES.get(cause, cause)})" if cause else ""
@@ -29,6 +31,13 @@ def summarize(progress: Rollout) -> str:
     if progress.unstarted and not progress.tried:
         waiting += f"; waiting for the start of {output.few(progress.unstarted, MAX_NAMES_SHOWN)}"
     return _summarize_pods(progress) + waiting
+
+
+def _awaited(progress: Rollout) -> list[CanaryWorkload]:
+    """Return the workloads that the canary waits for. A complete pause waits for a person, not for an observation."""
+    if progress.pause is None or not progress.pause.complete:
+        return list(progress.waiting)
+    return [each for each in progress.waiting if each.reason not in ("observed", SLOW_PROBES)]
 
 
 def _whose(progress: Rollout) -> str:

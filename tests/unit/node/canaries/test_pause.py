@@ -347,3 +347,11 @@ def test_a_pod_that_reloads_is_offered_only_after_the_time_for_a_graceful_reload
         shop.step(1)
         assert not offered(shop)
     assert len(until_offered(shop)) == 1
+
+
+def test_an_unchecked_workload_still_takes_part_and_is_named_at_the_end() -> None:
+    shop, web = paused()
+    assert shop.do(c.Resume, name=NAME, unchecked=("shop/Deployment/web",))["ok"]
+    assert shop.finish() == "passed"
+    assert all(pod in web.with_value for pod in web.pods)
+    assert shop.record.skipped == (("shop/Deployment/web", "unchecked"),)
