@@ -329,7 +329,7 @@ async def purge(world, intent):
 
 @command("rollout resume")
 async def resume(world, intent):
-    answer = await send(world, routes.PATCH_SECRET, requests.Patch(resume=True))
+    answer = await send(world, routes.PATCH_SECRET, requests.Patch(resume=True, unchecked=("shop/Deployment/worker",)))
     return Done(intent.but(pause="resumed"), Action.RESUME, answer)
 
 
@@ -381,6 +381,13 @@ async def admit_first_pod(world, intent):
     step = WorkloadStep(Admission(record.trying.wave), (first,))
     await world.commit(*audited_command(step, record, world.origin(), world.store.level))
     return Done(intent, None if record.trying.is_paused else Action.NEXT_WAVE, world.audit[-1])
+
+
+async def admit_other_workload(world, intent):
+    """During a pause, the store gives the version to a pod of a second workload that reloads it."""
+    step = WorkloadStep(Admission(1), wave_pods=(f"shop/{FIRST_POD}", "shop/worker-0"))
+    await world.commit(*audited_command(step, world.record, world.origin(), world.store.level))
+    return Done(intent, None, world.audit[-1])
 
 
 async def admit_all_accounts(world, intent):

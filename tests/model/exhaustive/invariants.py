@@ -81,9 +81,11 @@ def paused_value_stays_in_one_pod(step: Step) -> None:
     require(after.record.trying.is_paused == is_paused, "a pause is lost" if is_paused else "a canary pauses unasked")
     if not is_paused:
         return
-    pods = (*PODS, *(f"web-{number}" for number in range(16)))
-    due = [policy.version_for(after.record, "shop", APPLICATION, pod, False, after.now_ms) for pod in pods]
-    require(sum(each.version == after.trial.number for each in due) <= 1, "a paused value reaches a second pod")
+    web = (*PODS, *(f"web-{number}" for number in range(16)))
+    workers = ("worker-0", "worker-1")
+    for pods in (web, workers):
+        due = [policy.version_for(after.record, "shop", APPLICATION, pod, False, after.now_ms) for pod in pods]
+        require(sum(each.version == after.trial.number for each in due) <= 1, "a paused value reaches a second pod")
     starts = policy.starts_on_trial(after.record, "shop", APPLICATION, 0, is_new=True, pod_uid="another")
     require(not starts, "every new pod starts with a paused value")
 

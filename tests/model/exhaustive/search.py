@@ -25,6 +25,7 @@ SETUP = {
     "put --expires": functools.partial(commands.put, settings=OVERLAP, ends_in=HOUR_MS),
     "admit a service account": commands.admit_account,
     "admit a first pod": commands.admit_first_pod,
+    "admit another workload": commands.admit_other_workload,
     "admit all service accounts": commands.admit_all_accounts,
 }
 """Commands that only lead to a starting state."""
@@ -58,6 +59,8 @@ STATES = {
     "paused canary": ["put", "put --canary --pause", WAVE, "admit a first pod"],
     "paused canary that has joined a rotation step": [*_PROMOTING, WAVE, "patch --canary --pause password"],
     "paused canary with an applier": ["put --generate", "patch --applier", "apply with a pause", CONFIRM, WAVE],
+    "paused canary in two workloads": [*_PAUSED, WAVE, "admit another workload"],
+    "resumed canary in two workloads": [*_PAUSED, WAVE, "admit another workload", RESUME],
     "resumed canary in wave 2": [*_PAUSED, WAVE, RESUME, WAVE],
     "rotation step next": _ROTATING,
     "rotation step previous": [*_ROTATING, STEP],

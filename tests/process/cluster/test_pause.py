@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import shlex
@@ -266,3 +267,51 @@ def test_pause_outlasts_a_killed_leader_and_a_restart_of_all_nodes(shop: Shop) -
     assert len(shop.watcher.having(NEW)) == 1
     assert shop.check(shop.file_is(NEW)).code == 0
     shop.wait_for_all(NEW)
+
+
+@pytest.mark.parametrize(("ending", "code"), [("wait", 3), ("exit 126", 2)], ids=["hangs", "cannot tell"])
+def test_check_without_a_verdict_leaves_no_program_behind(shop: Shop, ending: str, code: int, tmp_path: Path) -> None:
+    shop.put()
+    shop.assert_paused()
+    lock = shlex.quote(str(tmp_path / "lock"))
+    done = shop.check(f"exec 9> {lock}; flock 9; sleep 300 & {ending}", "--timeout", "3")
+    assert done.code == code, done
+    assert "(usage)" not in done.err
+    with (tmp_path / "lock").open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)  # this raises while `sleep` has the lock
+    shop.assert_paused()
+
+
+def test_workload_without_a_pod_leaves_the_canary_paused(shop: Shop) -> None:
+    shop.put()
+    assert shop.safe("rollout", "resume", NAME, "--workload", "web").code == 2
+    assert shop.check("true", "--workload", "").code == 2
+    done = shop.check("true", "--workload", "mistyped")
+    assert done.code == 3, done
+    assert "no pod of mistyped" in done.err
+    shop.assert_paused()
+
+
+def test_job_whose_value_was_discarded_fails_by_the_hint_of_its_put(shop: Shop) -> None:
+    hinted = shop.put().err.partition("--check COMMAND ")[2].split()[:2]
+    shop.put(OLD)
+    assert shop.check("true", *hinted).code == 1
+    assert f"has replaced version {hinted[1]} " in shop.check("true").out
+
+
+def test_nothing_to_check_says_what_has_happened(shop: Shop) -> None:
+    shop.put(OLD)
+    assert "the same value" in shop.check("false").out
+    shop.safe("put", NAME, stdin=NEW)
+    assert "written without a canary" in shop.check("false").out
+    shop.safe("rollback", NAME)
+    assert "is a rollback" in shop.check("false").out
+    shop.put()
+    shop.safe("rollout", "promote", NAME)
+    assert "was promoted" in shop.check("false").out
+
+
+def test_put_warns_if_the_previous_value_can_expire_during_the_pause(shop: Shop) -> None:
+    assert "the previous value" not in shop.put().err
+    shop.safe("put", NAME, "--expires", "1h", stdin=OLD)
+    assert f"warning: the previous value of {NAME} expires at" in shop.put().err

@@ -7,7 +7,7 @@ import base64
 import pytest
 
 from node.delivery import policy
-from node.model.answers import HIDDEN, Pause
+from node.model.answers import HIDDEN, Pause, PausedWorkload
 from node.model.levels import Level
 from node.store.canary import FirstPod
 
@@ -157,6 +157,25 @@ async def test_resume_needs_the_rights_of_promote(api, paused, verb):
     assert results[0] == results[1] and results[0][0] == (200 if verb == "update" else 403)
 
 
+async def test_outcome_names_the_workloads_that_the_resume_left_unchecked(api, paused):
+    worker = "payments/Deployment/worker"
+    assert (await resume(api, unchecked=["a\nb"])).status == 400
+    assert (await resume(api, unchecked=[worker])).status == 200
+    assert (await api.call("GET", f"{PATH}/rollout")).json["skipped"] == [], "safe-control must still restart it"
+    await admit(api, 4)
+    (entry,) = (await api.call("GET", f"{PATH}/rollout")).json["skipped"]
+    assert entry["workload"] == worker
+    assert entry["reason"] == "unchecked"
+
+
+@pytest.mark.parametrize("more", [PAUSE, {"canary": True}])
+async def test_next_value_does_not_take_over_the_pods_of_several_workloads(api, paused, more):
+    await admit(api, 1, pods=("payments/api-0", "payments/api-1"))
+    assert holders(api, b"new") == ["api-0", "api-1"]
+    assert (await write(api, "put", b"newer", **more)).status == 200
+    assert holders(api, b"old") == PODS
+
+
 async def test_resume_is_audited_even_if_it_is_rejected(api, paused, audited):
     await resume(api, if_version=1)
     await resume(api)
@@ -167,7 +186,11 @@ async def test_resume_is_audited_even_if_it_is_rejected(api, paused, audited):
 async def test_pods_of_other_namespaces_are_hidden_only_from_a_team(api, paused):
     """Those pods are connected to other nodes, and have passed, so nothing else in the response names them."""
     suspects = {"bank/vault-0": "another suspect is bank/vault-key", "payments/api-0": "another suspect is payments/b"}
-    pause = Pause(pods=tuple(suspects), complete=True, suspects=suspects)
+    workloads = (
+        PausedWorkload(workload="bank/StatefulSet/vault", pod="bank/vault-0", uid="vault-uid"),
+        PausedWorkload(workload="mint/Deployment/vault"),
+    )
+    pause = Pause(pods=tuple(suspects), complete=True, suspects=suspects, workloads=workloads)
     object.__setattr__(api.node.services, "canary_pause", lambda record: pause)
     api.node.authorizer.rights[TEAM] = {("*", "safesecrets", "payments", "*")}
     answer = await api.call("GET", f"{PATH}/rollout", token="workload-token")

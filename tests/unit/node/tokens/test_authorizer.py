@@ -79,6 +79,13 @@ async def test_service_account_token_for_the_admin_audience_is_accepted(authoriz
     assert await authorizer.authenticate(token) == SA and api.reviewed == [(token, AUDIENCE)]
 
 
+async def test_hint_for_a_wrong_audience_names_both_that_a_kubeconfig_needs(authorizer, issuer, rsa_signer):
+    with pytest.raises(Rejected) as refusal:
+        await authorizer.authenticate(rsa_signer.sign(issuer.claims()))
+    assert f"--audience {AUDIENCE}" in refusal.value.hint
+    assert "API server's audience" in refusal.value.hint
+
+
 async def test_workload_token_is_rejected_offline(authorizer, api, issuer, rsa_signer):
     assert await refused(authorizer, rsa_signer.sign(issuer.claims())) == "token_audience"
     forged = rsa_signer.sign(issuer.claims(aud=[AUDIENCE]))[:-8] + "AAAAAAAA"

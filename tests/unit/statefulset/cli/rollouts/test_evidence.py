@@ -283,3 +283,11 @@ def test_early_promotion_is_not_blamed_on_the_pods(safe, kubernetes):
     put(safe)
     assert safe("rollout", "promote", NAME).code == 0
     assert "or it was promoted before one had" in safe("rollout", "status", NAME).text
+
+
+def test_put_with_a_pause_does_not_announce_a_restart_of_all_pods(safe, kubernetes):
+    kubernetes.add(notify="restart")
+    kubernetes.spec["replicas"] = 1
+    said = safe("put", NAME, "--canary", "--pause", stdin=b"two").error
+    assert "StatefulSet payments/web cannot spare a pod" in said
+    assert "restarts all pods" not in said
