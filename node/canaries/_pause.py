@@ -84,7 +84,20 @@ class PausedWave:
         has_choice = any(pod.uid in self._able and sizes[pod.group] > 1 for pod in pods)
         if not has_choice:
             return set()
-        return {pod.full_name for pod in pods if sizes[pod.group] == 1}
+        return {pod.full_name for pod in pods if sizes[pod.group] == 1 and pod.group != self.web_server}
+
+    @cached_property
+    def web_server(self) -> str | None:
+        """The Deployment that alone has a readiness probe, if there is one, as namespace/Kind/name.
+
+        It is not spared, because the others are probably workers, which a check cannot send a request to.
+        """
+        secret = self._seen.record.name
+        own = [pod for pod in self._staying.values() if pod.uid in self._able and not is_bystander(secret, pod)]
+        probed = [pod for pod in own if pod.status is not None and pod.status.has_readiness_probe]
+        if len({pod.group for pod in probed}) != 1 or probed[0].kind != "Deployment":
+            return None
+        return probed[0].group
 
     @property
     def has_trying_pod(self) -> bool:

@@ -163,17 +163,28 @@ class Vacancies:
         with_several_pods = [name for name in able if len(self.views[name].pods) >= MIN_READY_PODS]
         return min(with_several_pods or able, key=self._rank, default=None)
 
-    def open_by_restart(self, canary: Canary, excused: Set[str]) -> tuple[FirstPod, ...]:
-        """Open a vacancy in the workload of `last_resort`, if there is one, and ask for its restart."""
-        name = self.last_resort(canary, excused)
-        if name is None:
-            return canary.first_pods
+    def needs_restart(self, name: str, canary: Canary, excused: Set[str]) -> bool:
+        """Return whether only a restart can give this workload a first pod, and that would keep an old pod serving."""
+        if not self._takes_part(name, excused | self._giving_way()):
+            return False
+        view = self.views[name]
+        if not view.pods or view.replicas is None or view.can_restart_safely:
+            return False  # a workload that holds is `due` like any other
+        if view.replicas.obstacle is None or not view.replicas.keeps_old_pod:
+            return False
+        earlier = _by_workload(canary).get(name)
+        if earlier is None:
+            return len(canary.first_pods) < MAX_FIRST_PODS
+        return earlier.outcome == "dropped" and earlier.steps <= MAX_STEPS
+
+    def open_by_restart(self, name: str, canary: Canary) -> tuple[FirstPod, ...]:
+        """Open a vacancy in a workload that `needs_restart` or is the `last_resort`, and ask for its restart."""
         known = _by_workload(canary)
         vacancy = self._vacancy(name, known.get(name))
         newest = max(self._updates[name].pods, key=lambda pod: (pod.created_ms, pod.name))
         # A pod's name without its UID tells safe-control to restart the workload, and not to evict the pod.
         known[name] = vacancy._replace(evict=newest.name, steps=vacancy.steps + 1)
-        # If the list is full, its oldest entry can go, because none of the others holds a place.
+        # Only a last resort can find the list full. Its oldest entry can then go, because none holds a place.
         return tuple(known.values())[-MAX_FIRST_PODS:]
 
     def _vacancy(self, name: str, earlier: FirstPod | None) -> FirstPod:

@@ -220,18 +220,32 @@ class StartupStage:
         """Forget how long the first pods have been awaited, because a pause does not count."""
         self._vacancies.restart_timers()
 
-    def next_paused_step(self, canary: Canary, excused: Set[str], *, has_wave_pod: bool) -> WorkloadStep | None:
-        """Return the next step of a paused canary whose wave is done. `has_wave_pod` is whether its pod tries it."""
+    def next_paused_step(
+        self, canary: Canary, excused: Set[str], *, has_wave_pod: bool, web_server: str | None = None
+    ) -> WorkloadStep | None:
+        """Return the next step of a paused canary whose wave is done. `has_wave_pod` is whether its pod tries it.
+
+        `web_server` is a workload that gets a first pod even if it cannot spare one.
+        """
         if awaits_first_pod(canary):
             return self._step_beside_awaited(canary, excused)
+        if web_server and self._vacancies.needs_restart(web_server, canary, excused):
+            return _step_to(canary, self._vacancies.open_by_restart(web_server, canary))
         step = _step_to(canary, self._vacancies.open(canary, excused))
         if step is not None or has_wave_pod:
             return step
-        return _step_to(canary, self._vacancies.open_by_restart(canary, excused))
+        last_resort = self._vacancies.last_resort(canary, excused)
+        if last_resort is None:
+            return None
+        return _step_to(canary, self._vacancies.open_by_restart(last_resort, canary))
 
-    def expects_first_pod(self, canary: Canary, excused: Set[str], *, has_wave_pod: bool) -> bool:
+    def expects_first_pod(
+        self, canary: Canary, excused: Set[str], *, has_wave_pod: bool, web_server: str | None = None
+    ) -> bool:
         """Return whether a paused canary has a first pod that is not Ready, or is going to ask for one."""
         if not self._vacancies.are_ready(canary) or self._vacancies.due(canary, excused):
+            return True
+        if web_server and self._vacancies.needs_restart(web_server, canary, excused):
             return True
         return not has_wave_pod and self._vacancies.last_resort(canary, excused) is not None
 

@@ -242,7 +242,9 @@ class Trial:
         if wave_pods is not None:
             return WorkloadStep(Admission(canary.wave), wave_pods=wave_pods)
         if not seen.listing.error:
-            step = self._startup.next_paused_step(canary, self._excused_workloads, has_wave_pod=wave.has_trying_pod)
+            step = self._startup.next_paused_step(
+                canary, self._excused_workloads, has_wave_pod=wave.has_trying_pod, web_server=wave.web_server
+            )
             if step is not None:
                 return step
         if self._tried != canary.tried:
@@ -253,7 +255,9 @@ class Trial:
     def _expects_first_pod(self, seen: Seen, wave: PausedWave) -> bool:
         if seen.listing.error and self.candidates:
             return True  # some pods read the secret at startup, and without a list nothing is known about them
-        return self._startup.expects_first_pod(seen.canary, self._excused_workloads, has_wave_pod=wave.has_trying_pod)
+        return self._startup.expects_first_pod(
+            seen.canary, self._excused_workloads, has_wave_pod=wave.has_trying_pod, web_server=wave.web_server
+        )
 
     def _paused_wave(self, seen: Seen) -> PausedWave:
         affected = filter(self._readers.gets_change, seen.listing.pods)

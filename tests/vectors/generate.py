@@ -38,7 +38,23 @@ def command_stories() -> dict[str, CommandRecorder]:
         put_fields("restored-without-author", restore=True, restored_ms=1),
     ]
     log.apply(commands.Batch, expect=tuple((put["name"], 0) for put in changes), changes=changes)
-    return {"authors": log}
+    return {"authors": log, "pauses": pause_story()}
+
+
+def pause_story() -> CommandRecorder:
+    log = CommandRecorder()
+
+    def admit(wave: int, **fields: Any) -> None:
+        log.apply(commands.Admit, name="demo/db", index=log.store.get("demo/db").index, wave=wave, **fields)
+
+    log.apply(commands.Put, **put_fields("db"))
+    log.apply(commands.Put, **put_fields("db", canary=True, pause=True))
+    admit(1, pods=("demo/web-1", "demo/worker-1"))
+    log.apply(commands.Put, **put_fields("db", canary=True, pause=True))  # undoes the wider canary first
+    log.apply(commands.Resume, name="demo/db", unchecked=("demo/Deployment/worker",))
+    admit(1, pods=("demo/web-1",))  # rejected
+    admit(4)
+    return log
 
 
 def use_newest_level(node: NodeRecorder, prefix: str) -> None:

@@ -16,6 +16,7 @@ from .namespace import Namespace, require
 README: Final = host.ROOT / "README.md"
 GUIDE: Final = host.ROOT / "docs" / "canary.md"
 SAMPLE: Final = Path("docs/examples/canary.yaml")
+WORKER: Final = Path("docs/examples/canary-worker.yaml")
 CHECK: Final = Path("docs/examples/smoke-test")
 REPLICAS: Final = 3
 PORT: Final = 8080
@@ -62,7 +63,8 @@ class Reader:
 
     def deploy(self, page: Path) -> None:
         (self.folder / SAMPLE).parent.mkdir(parents=True)
-        (self.folder / SAMPLE).write_text(self._renamed((host.ROOT / SAMPLE).read_text("utf-8")))
+        for manifest in (SAMPLE, WORKER):
+            (self.folder / manifest).write_text(self._renamed((host.ROOT / manifest).read_text("utf-8")))
         shutil.copy(host.ROOT / CHECK, self.folder / CHECK)
         self._shell(deployment(page))
         self.wait_for_replicas()
@@ -135,7 +137,7 @@ def readme(namespace: Namespace) -> None:
 def canary_guide(namespace: Namespace) -> None:
     """A wrong key reaches one pod, and a right one all, after which the old one can be revoked."""
     require((host.ROOT / CHECK).read_text("utf-8").splitlines()[-1] in GUIDE.read_text("utf-8"), "the check differs")
-    wrong, undone, right, passed, history, paused, resumed = steps(GUIDE)
+    wrong, undone, right, passed, history, worker, paused, resumed = steps(GUIDE)
     with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
         reader = Reader(namespace, Path(folder))
         reader.deploy(GUIDE)
@@ -144,5 +146,6 @@ def canary_guide(namespace: Namespace) -> None:
         reader.type(passed)
         reader.wait_for_replicas()
         namespace.wait("the old key can be revoked", lambda: reader.type(history), pause=5)
+        reader.type(worker)
         reader.type(paused)
         reader.type(resumed)

@@ -355,3 +355,49 @@ def test_an_unchecked_workload_still_takes_part_and_is_named_at_the_end() -> Non
     assert shop.finish() == "passed"
     assert all(pod in web.with_value for pod in web.pods)
     assert shop.record.skipped == (("shop/Deployment/web", "unchecked"),)
+
+
+class Worker(Workload):
+    def add_pod(self) -> Pod:
+        pod = super().add_pod()
+        del pod.object["spec"]["containers"][0]["readinessProbe"]
+        return pod
+
+
+@pytest.mark.slow
+def test_a_single_web_server_goes_before_its_workers_and_is_tried_again_after_a_deployment() -> None:
+    shop = Shop()
+    web = Workload(shop, "web", 1)
+    Worker(shop, "worker", 2)
+    shop.begin(pause=True)
+    shop.until(lambda: holders(shop))
+    assert workloads_with_value(shop) == ["web"]
+    assert len(until_offered(shop)) == 2
+    web.deploy()
+    shop.run(10)
+    assert len(until_offered(shop)) == 2
+    assert workloads_with_value(shop) == ["web", "worker"]
+    assert web.fewest_ready == 1
+    assert resume(shop) == "passed"
+
+
+def test_a_single_web_server_that_reloads_is_not_spared_for_its_workers() -> None:
+    shop = Shop()
+    reloading(shop, "web", 1)
+    Worker(shop, "worker", 2)
+    shop.begin(pause=True)
+    until_offered(shop)
+    assert workloads_with_value(shop) == ["web", "worker"]
+
+
+@pytest.mark.parametrize("kind", ["recreated", "stateful"])
+def test_a_server_that_stops_its_only_pod_is_spared_and_named(kind: str) -> None:
+    shop = Shop()
+    Workload(shop, "db", 1, **KINDS[kind])
+    Worker(shop, "worker", 2)
+    shop.begin(pause=True)
+    until_offered(shop)
+    assert workloads_with_value(shop) == ["worker"]
+    _, spared = shop.drivers[shop.leader].pause(shop.record).workloads
+    assert spared.workload.endswith("/db")
+    assert not spared.pod
