@@ -153,25 +153,7 @@ def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
     admits_many_pods = bool(command.account or command.restart_stage) or Wave.ONE_POD < command.wave < Wave.OVER
     if canary.is_paused and admits_many_pods:
         raise refusal("conflict", f"the canary of {record.name} is paused", "resume it first")
-    widened = replace(canary, wave=command.wave, since_ms=command.t)
-    if command.is_for_startup:
-        widened = _with_account(record.name, canary, command, index) if command.account else canary
-        widened = _with_workloads(_with_stage(record.name, widened, command), command)
-    elif command.pods is not None:
-        widened = _with_paused_pods(record.name, widened, command.pods, index)
-    elif command.wave == Wave.ONE_POD and canary.is_paused:
-        # The earlier pods are gone. They give up their places, because a StatefulSet would use their names again.
-        widened = replace(widened, pods=((command.pod, index),))
-    elif command.wave == Wave.ONE_POD:
-        if len(canary.pods) >= MAX_PODS:
-            message = f"{MAX_PODS} pods have tried the new version of {record.name} already"
-            raise refusal("conflict", message, "undo it, or put it for everybody")
-        widened = replace(widened, pods=(*canary.pods, (command.pod, index)))
-    elif command.wave == Wave.QUARTER:
-        # `second` and `third` are the log indexes at which those waves begin.
-        widened = replace(widened, second=index, bound=command.bound)
-    elif command.wave == Wave.ALL_PODS:
-        widened = replace(widened, third=index)
+    widened = _widen(record.name, canary, command, index)
     has_passed = command.wave > Wave.ALL_PODS
     skipped = record.skipped if command.skipped is None else command.skipped
     if has_passed:
@@ -186,6 +168,30 @@ def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
         # This marks the change as progress, and keeps the log index of the last edit.
         waves=(index, record.edited) if level >= Level.MARKS else None,
     )
+
+
+def _widen(name: str, canary: Canary, command: c.Admit, index: int) -> Canary:
+    """Return the canary with the pods that the command admits. Raises Rejected."""
+    widened = replace(canary, wave=command.wave, since_ms=command.t)
+    if command.is_for_startup:
+        widened = _with_account(name, canary, command, index) if command.account else canary
+        widened = _with_workloads(_with_stage(name, widened, command), command)
+    elif command.pods is not None:
+        widened = _with_paused_pods(name, widened, command.pods, index)
+    elif command.wave == Wave.ONE_POD and canary.is_paused:
+        # The earlier pods are gone. They give up their places, because a StatefulSet would use their names again.
+        widened = replace(widened, pods=((command.pod, index),))
+    elif command.wave == Wave.ONE_POD:
+        if len(canary.pods) >= MAX_PODS:
+            message = f"{MAX_PODS} pods have tried the new version of {name} already"
+            raise refusal("conflict", message, "undo it, or put it for everybody")
+        widened = replace(widened, pods=(*canary.pods, (command.pod, index)))
+    elif command.wave == Wave.QUARTER:
+        # `second` and `third` are the log indexes at which those waves begin.
+        widened = replace(widened, second=index, bound=command.bound)
+    elif command.wave == Wave.ALL_PODS:
+        widened = replace(widened, third=index)
+    return widened
 
 
 def _with_paused_pods(name: str, canary: Canary, pods: tuple[str, ...], index: int) -> Canary:

@@ -72,6 +72,7 @@ BEYOND = (
     "promote cannot be combined",
     "resume cannot be combined",
     "only a canary can be paused",
+    "only a resume can name",
     "a canary needs a field",
     "blank_fields names a field",
     "is blank or null, and would replace a stored value",

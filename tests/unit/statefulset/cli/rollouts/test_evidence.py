@@ -6,6 +6,8 @@ import json
 
 import pytest
 
+from node.model.answers import Pause, PausedWorkload
+
 from ..node_view import NAME, kubernetes
 
 __all__ = ["kubernetes"]  # fixtures
@@ -291,3 +293,17 @@ def test_put_with_a_pause_does_not_announce_a_restart_of_all_pods(safe, kubernet
     said = safe("put", NAME, "--canary", "--pause", stdin=b"two").error
     assert "StatefulSet payments/web cannot spare a pod" in said
     assert "restarts all pods" not in said
+
+
+def test_check_and_status_name_the_workload_that_was_left_out(safe, kubernetes, server):
+    kubernetes.add(notify="restart")
+    safe("put", NAME, "--canary", "--pause", stdin=b"two")
+    web = PausedWorkload(workload="payments/Deployment/web", pod="payments/web-a", uid="1")
+    worker = PausedWorkload(workload="payments/Deployment/worker", pod="payments/worker-a", uid="2")
+    pause = Pause(pods=(worker.pod, web.pod), complete=True, workloads=(worker, web), age_ms=0)
+    vars(server.node.services)["canary_pause"] = lambda record: pause
+    checked = safe("rollout", "resume", NAME, "--check", 'test "$POD_NAME" = web-a', "--workload", "web")
+    assert checked.code == 0, checked.error
+    assert "not checked: Deployment payments/worker\n" in checked.text
+    safe("rollout", "promote", NAME)
+    assert "not checked: Deployment payments/worker\n" in safe("rollout", "status", NAME).text
