@@ -186,7 +186,7 @@ async def _dry_run(api: AdminApi, declared: tuple[Declared, ...], origin: Origin
     await api.wait_until_current()
     store = api.services.store
     findings = await _check_for_dry_run(api, declared, commands.time_ms(origin))
-    compared = [secret for secret in declared if _may_repeat(secret, store.get(secret.name))]
+    compared = [secret for secret in declared if _may_repeat(api, secret, store.get(secret.name))]
     readable = {secret.name for secret in compared if await _may_read(api, secret.name)}
     unknown = {secret.name for secret in compared if _supplied_values(secret)} - readable
     # The command is None if no secret would change.
@@ -238,11 +238,19 @@ def _supplied_values(secret: Declared) -> dict[str, bytes]:
     return {field: value for field, value in secret.fields.items() if field not in secret.patterns}
 
 
-def _may_repeat(secret: Declared, record: Record | None) -> bool:
-    """Return whether the values may be the stored ones, or with a pause those from before the running canary."""
+def _recognizes_revert(api: AdminApi, secret: Declared) -> bool:
+    """Return whether declaring the values from before a canary ends that, instead of trying them in a new one.
+
+    Nodes before 0.10.0 do so only with a pause, and the result must not depend on which node gets the request.
+    """
+    return secret.pause or (secret.canary and api.services.store.level >= Level.AUTHORS)
+
+
+def _may_repeat(api: AdminApi, secret: Declared, record: Record | None) -> bool:
+    """Return whether the values may be the stored ones, or those from before the running canary."""
     if _has_same_sizes(secret, record):
         return True
-    if not secret.pause or record is None or record.trying is None:
+    if not _recognizes_revert(api, secret) or record is None or record.trying is None:
         return False
     return _has_same_sizes(secret, record.settled())
 
@@ -318,7 +326,7 @@ def _commands_for(
         and not repeats.lacks_pause(record, secret.pause)
         and (not compare or fields_equal(edit(record).fields, editor.decrypt(record)))
     ):
-        if secret.pause and _shows_undone_pause(record):
+        if _recognizes_revert(api, secret) and _shows_undone_pause(record):
             # Only a write ends the report of an undo, for which a pipeline fails even after its value is reverted.
             context.current().changes[secret.name] = {"nothing_to_try": True}
             return [*editor.puts(record, Action.APPLY, edit)]
@@ -329,8 +337,8 @@ def _commands_for(
     if secret.generate:
         # The audit line lists only the supplied fields as set, because the caller never sees the generated values.
         context.current().changes[secret.name] = {"fields_set": sorted(_supplied_values(secret))}
-    if secret.pause and compare:
-        puts = _without_needless_pause(api, record, puts)
+    if _recognizes_revert(api, secret) and compare:
+        puts = _without_needless_canary(api, record, puts)
     # The generated values of a new secret are provisional: a restore may still replace them.
     return [_mark_provisional(put) if secret.generate and record is None else put for put in puts]
 
@@ -341,8 +349,8 @@ def _shows_undone_pause(record: Record) -> bool:
     return canary is not None and bool(canary.undone and canary.pause)
 
 
-def _without_needless_pause(api: AdminApi, record: Record | None, puts: list[commands.Put]) -> list[commands.Put]:
-    """Let a file that is reverted during a canary end it, as a put does, and not wait for a resume of the old value."""
+def _without_needless_canary(api: AdminApi, record: Record | None, puts: list[commands.Put]) -> list[commands.Put]:
+    """Let a file that is reverted during a canary end it, as a put does, and not try the old value again."""
     put, *others = puts
     if others:
         return puts

@@ -123,10 +123,12 @@ async def put_again(world, intent, canary=False, pause=False):
 @command("apply the newest password", settings=OVERLAP, repeat=True)
 @command("apply with a pause", settings=OVERLAP | TRIED, canary=True, pause=True)
 @command("apply the newest password with a pause", settings=OVERLAP | TRIED, canary=True, pause=True, repeat=True)
-async def apply(world, intent, settings, canary=False, pause=False, repeat=False):
-    if repeat and (intent.newest is None or (canary and intent.newest.written["password"].startswith(TRUNCATED))):
+@command("apply the settled password with canary", settings=OVERLAP | TRIED, canary=True, repeat=True, revert=True)
+async def apply(world, intent, settings, canary=False, pause=False, repeat=False, revert=False):
+    repeated = intent.settled if revert else intent.newest
+    if repeat and (repeated is None or (canary and repeated.written["password"].startswith(TRUNCATED))):
         raise NotApplicable
-    fields = {"password": intent.newest.written["password"] if repeat else world.new_value()}
+    fields = {"password": repeated.written["password"] if repeat else world.new_value()}
     declared = requests.Declared(name=NAME, fields=fields, grants=(GRANT,), canary=canary, pause=pause, **settings)
     (answer,) = (await send(world, routes.APPLY, requests.Apply(secrets=(declared,))))["secrets"]
     intent, wrote_values = intent.but(granted=True), answer["result"] in ("created", "updated")

@@ -59,7 +59,20 @@ def _tight_quota_keeps_the_previous_version(found: InStore) -> bool:
     return found.is_only_in_history and is_repeat and len(old) == 2 and new == [old[0], old[0] - 1]
 
 
+def _reverted_file_ends_the_canary(found: InStore) -> bool:
+    if found.command.words[0] != "apply" or not found.before.is_on_trial:
+        return False
+    is_only_the_canary = set(found.changed) <= {"is_on_trial", "versions"}
+    # No pod joins a canary here, so any other value would have changed their files.
+    return is_only_the_canary and found.old.is_on_trial and not found.new.is_on_trial
+
+
 ALLOWED: Final = (
+    Allowed(
+        "c263f047",
+        _reverted_file_ends_the_canary,
+        "In 0.9.0, applying the value from before a running canary began a canary of the value that all pods had.",
+    ),
     Allowed(
         "ad9cab23",
         _rollback_keeps_a_repeated_value,

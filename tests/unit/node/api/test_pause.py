@@ -400,3 +400,20 @@ async def test_dry_run_of_a_revert_announces_no_pause(api, may_read):
 async def test_declaring_a_third_value_of_the_same_size_is_paused_again(api, paused):
     await write(api, "apply", b"odd", **PAUSE)
     assert (await canary(api))["pause"] == "paused" and holders(api, b"old") == PODS[1:]
+
+
+@pytest.mark.parametrize("is_undone", [False, True])
+async def test_revert_to_a_file_without_a_pause_ends_the_canary(api, paused, is_undone):
+    if is_undone:
+        await api.call("POST", f"{PATH}/undo")
+    for query in ("?dry_run=true", ""):
+        [entry] = (await write(api, "apply", b"old", query, canary=True)).json["secrets"]
+        assert entry["nothing_to_try"]
+    assert (await api.call("GET", PATH)).json["canary"] is None
+    assert holders(api, b"old") == PODS
+
+
+@pytest.mark.level(Level.PAUSES)
+async def test_revert_has_the_result_of_an_older_node_until_all_are_upgraded(api, paused):
+    await write(api, "apply", b"old", canary=True)
+    assert (await canary(api))["version"] == 3
