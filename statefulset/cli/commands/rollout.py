@@ -61,13 +61,14 @@ def watch(
     follows_canary: bool = False,
     story: CanaryStory | None = None,
     until: Callable[[Rollout], bool] = lambda progress: False,
+    reverted: Canary | None = None,
 ) -> Rollout:
     """Poll the rollout until it completes, expires, is undone or stands at a pause. Raises ClientError.
 
     It polls at least once, stops at `deadline` (monotonic seconds), and prints the progress whenever that changes.
     Before it returns, `rollouts.account` corrects the result with the pods that exist in Kubernetes.
     With `follows_canary`, the deadline moves while a canary or a restart makes progress. A `story` words the
-    progress of a canary, and `until` is one more reason to return.
+    progress of a canary, and `until` is one more reason to return. The undo of the `reverted` canary is ignored.
     """
     from statefulset.rollouts import evidence, rollouts
     from statefulset.rollouts.pending_restarts import PendingRestarts
@@ -77,7 +78,7 @@ def watch(
     undo_due = math.inf
     restarts = PendingRestarts()
     while True:
-        progress = rollouts.ask(client, name)
+        progress = _without_undo(rollouts.ask(client, name), reverted)
         interval = POLL_INTERVAL_SECONDS
         if story is not None:
             story.follow(progress)
@@ -100,7 +101,7 @@ def watch(
         # While a connected pod is behind, the API server's list of pods cannot make the rollout complete.
         if not _is_behind(progress) or progress.expired or progress.undone or seconds_left <= 0:
             polled_version = progress.version
-            progress = rollouts.account(client, progress)
+            progress = _without_undo(rollouts.account(client, progress), reverted)
             if progress.version > polled_version:  # its restarts are not known yet
                 continue
             interval = CENSUS_INTERVAL_SECONDS
@@ -108,6 +109,12 @@ def watch(
             return progress
         last_printed = _status.print_progress(progress, story, last_printed, time.monotonic())
         time.sleep(min(interval, seconds_left))
+
+
+def _without_undo(progress: Rollout, reverted: Canary | None) -> Rollout:
+    if reverted and progress.canary and progress.undone and progress.canary.version == reverted.version:
+        return dataclasses.replace(progress, canary=None)
+    return progress
 
 
 def _is_behind(progress: Rollout) -> bool:
@@ -192,7 +199,7 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     waited for: they may still run with an older version.
 
     If a SafeSecret declares the secret, --wait first waits until its spec is stored, and fails if that is refused,
-    unless the secret was written with `safe` since.
+    unless the secret was written with `safe` since. It does not fail for an undone value that was then reverted there.
 
     \b
     Exit codes:
@@ -214,11 +221,15 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
         follows_canary = wait and ctx.get_parameter_source("timeout") is ParameterSource.DEFAULT
         deadline = time.monotonic() + timeout if wait else 0.0
         with _explaining_interrupt("Stopped watching. The rollout continues."):
+            reverted = None
             if wait:
                 _declared.wait_until_stored(client, name, deadline)
+                reverted = _declared.reverted_canary(client, name)
             elif obstacle := _declared.find_obstacle(client, name):
                 output.note(f"warning: {obstacle.message}")
-            progress = watch(client, name, deadline, follows_canary=follows_canary, story=story)
+            if reverted:
+                output.note(f"note: the SafeSecret was reverted after {canaries.describe_canary(reverted)}")
+            progress = watch(client, name, deadline, follows_canary=follows_canary, story=story, reverted=reverted)
         if not story.has_passed(progress):
             progress = dataclasses.replace(progress, unproved=())
         failures = gather_crashes.of_rollout(client, progress)

@@ -9,7 +9,7 @@ import time
 from typing import Final
 
 from node.model import _timestamps, kube_paths, routes
-from node.model.answers import History
+from node.model.answers import Canary, History
 from statefulset import output
 from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
 from statefulset.client.http import Client
@@ -60,6 +60,32 @@ def find_obstacle(client: Client, name: str) -> ClientError | None:
         return None  # the command itself reports the undo
     message = f"the spec of the SafeSecret {name} is not in effect ({ready['reason']}): {ready['message']}"
     return ClientError(message, code="conflict", exit_code=REFUSED, hint="correct its manifest, and apply it again")
+
+
+def reverted_canary(client: Client, name: str) -> Canary | None:
+    """Return the undone canary if the SafeSecret has since been changed to declare the values that the undo restored.
+
+    Such a revert writes no version, so the store goes on reporting the undo, for which every later pipeline would fail.
+    """
+    tunnel = client.connection.tunnel
+    if tunnel is None:
+        return None
+    try:
+        resource = tunnel.user.session.get(kube_paths.SAFE_SECRETS.one(*name.split("/")))
+    except (ForbiddenError, UnavailableError):
+        return None
+    if resource is None or reconcile.current_condition(resource).get("status") not in ("True", "Unknown"):
+        return None
+    history = _read_history(client, name)
+    if history is None or history.canary is None:
+        return None
+    canary = history.canary
+    if canary.state != "undone" or canary.is_rotation:
+        return None
+    declares_newest = resource["status"].get("version") == history.versions[0].version
+    # Otherwise, the undo is that of a `safe put`. Kubernetes records whole seconds.
+    was_applied_since = _applied_ms(resource) // 1000 >= canary.since_ms // 1000
+    return canary if declares_newest and was_applied_since else None
 
 
 def _read_history(client: Client, name: str) -> History | None:
