@@ -1,7 +1,8 @@
 """Records the progress of canaries as Events.
 
 A secret may have no Kubernetes object, so the Events go to the first pod that tried the version. If there is no such
-pod, they refer to the secret's SafeSecret, whether or not that exists.
+pod, they refer to the secret's SafeSecret, whether or not that exists. The workloads that have tried the version get
+a copy.
 
 Each wave of a canary, and its undoing, is a *step*.
 
@@ -23,6 +24,8 @@ from statefulset.client.canaries import describe_canary, describe_untried
 from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.controller import event_schedule
 from statefulset.controller.isolation import Pass
+from statefulset.controller.safesecrets import _canary_workloads
+from statefulset.controller.safesecrets._canary_workloads import Workload
 from statefulset.controller.safesecrets.reconcile import API_VERSION, KIND
 from statefulset.controller.store import Store
 from statefulset.controller.trouble import Trouble
@@ -35,6 +38,8 @@ EVENT_TTL_SECONDS: Final = 3600.0
 """How long the API server keeps an Event. Older steps are not recorded, for example by a new replica."""
 MAX_EVENTS_PER_PASS: Final = 10
 """Limits the work of one reconciliation, because the Lease is renewed only between tasks."""
+_MAX_WORKLOADS: Final = 10
+"""How many workloads get the Event of one step, for the same reason."""
 
 
 def _subject(secret: str, canary: Canary) -> tuple[str, str]:
@@ -48,22 +53,39 @@ def event_name(secret: str, canary: Canary) -> str:
     # The eviction of a pod and the admission of its replacement are one step.
     began = [first.workload for first in canary.first_pods] or canary.since_ms
     step = f"{secret} {canary.version} {canary.wave} {canary.state} {began}{canary.pause or ''}"
-    name = event_schedule.name_prefix(_subject(secret, canary)[1])
-    return f"{name}.canary.{hashlib.sha256(step.encode()).hexdigest()[:16]}"
+    return _name_for(_subject(secret, canary)[1], step)
+
+
+def _name_for(subject: str, step: str) -> str:
+    return f"{event_schedule.name_prefix(subject)}.canary.{hashlib.sha256(step.encode()).hexdigest()[:16]}"
 
 
 def event(secret: str, canary: Canary, uid: str, now: str) -> dict[str, Any]:
-    """Return the Event for the canary's current step. `uid` is that of its first pod, or "" if that does not exist."""
+    """Return the Event for the canary's current step. `uid` is that of its subject, or "" if that does not exist."""
     namespace, name = _subject(secret, canary)
-    event_type, reason = ("Warning", "CanaryUndone") if canary.state == "undone" else ("Normal", "CanaryWave")
+    trouble = _describe_step(secret, canary, namespace, name, uid)
+    api_version, kind = ("v1", "Pod") if canary.pod else (API_VERSION, KIND)
+    metadata = {"name": event_name(secret, canary), "namespace": namespace}
+    return event_schedule.event(trouble, now, api_version, kind) | {"metadata": metadata, "type": _event_type(canary)}
+
+
+def _workload_event(secret: str, canary: Canary, workload: Workload, uid: str, now: str) -> dict[str, Any]:
+    trouble = _describe_step(secret, canary, workload.namespace, workload.name, uid)
+    step = f"{event_name(secret, canary)} {workload.kind} {workload.name}"
+    metadata = {"name": _name_for(workload.name, step), "namespace": workload.namespace}
+    document = event_schedule.event(trouble, now, "apps/v1", workload.kind)
+    return document | {"metadata": metadata, "type": _event_type(canary)}
+
+
+def _event_type(canary: Canary) -> str:
+    return "Warning" if canary.state == "undone" else "Normal"
+
+
+def _describe_step(secret: str, canary: Canary, namespace: str, name: str, uid: str) -> Trouble:
+    reason = "CanaryUndone" if canary.state == "undone" else "CanaryWave"
     # A secret is foreign if it is in another namespace than the Event.
     description = describe_canary(canary, namespace, foreign=not secret.startswith(f"{namespace}/"))
-    trouble = Trouble(namespace, name, uid, reason, f"{secret}: {description}")
-    metadata = {"name": event_name(secret, canary), "namespace": namespace}
-    document = (
-        event_schedule.event(trouble, now) if canary.pod else event_schedule.event(trouble, now, API_VERSION, KIND)
-    )
-    return document | {"metadata": metadata, "type": event_type}
+    return Trouble(namespace, name, uid, reason, f"{secret}: {description}")
 
 
 def untried_event(secret: str, version: int, uid: str, now: str) -> dict[str, Any]:
@@ -90,6 +112,8 @@ class CanaryEvents:
         # The names of the Events that this replica has written for the canaries' current steps.
         self._written: set[str] = set()
         self._running: set[str] = set()  # secrets whose canary was seen running, until its outcome is checked
+        # The workloads that have tried a version, by secret and version. An undone canary does not name them.
+        self._workloads: dict[tuple[str, int], set[Workload]] = {}
 
     def reconcile(self) -> bool:
         """Record the Events that are due. Return False if the store refuses to list canaries, as older nodes do. Raises
@@ -111,6 +135,8 @@ class CanaryEvents:
             if self._needs_event(name, canary)
         }
         self._written.intersection_update(recent)
+        versions = [(name, canary.version) for name, canary in canaries.items()]
+        self._workloads = {version: self._workloads.get(version, set()) for version in versions}
         unwritten = [name for name in recent if name not in self._written]
         # Namespaces take turns, so that one with many canaries cannot use up the limit.
         in_turns = event_schedule.round_robin(unwritten, lambda name: recent[name][0].partition("/")[0])
@@ -118,6 +144,7 @@ class CanaryEvents:
         for name in in_turns[:MAX_EVENTS_PER_PASS]:
             with this_pass.step(f"{recent[name][0]}: cannot record the Event for its canary"):
                 self._write(*recent[name])
+                self._write_on_workloads(*recent[name])
                 self._written.add(name)
         return True
 
@@ -158,12 +185,25 @@ class CanaryEvents:
         """Create the Event for the canary's current step. A refusal is only logged."""
         namespace, name = _subject(secret, canary)
         try:
-            uid = ""
             if canary.pod:
                 pods = self._api.items(
                     kube_paths.PODS.within(namespace), accept=NAMES_ONLY, fieldSelector=kube_paths.by_name(name)
                 )
                 uid = next((pod["metadata"]["uid"] for pod in pods), "")
+            else:
+                resource = self._api.get(kube_paths.SAFE_SECRETS.one(namespace, name))
+                uid = resource["metadata"]["uid"] if resource else ""
             self._api.create(kube_paths.EVENTS.within(namespace), event(secret, canary, uid, utc_now()))
         except ForbiddenError as error:  # as in a terminating namespace
             log.warning("%s: cannot record the Event for its canary: %s", secret, error)
+
+    def _write_on_workloads(self, secret: str, canary: Canary) -> None:
+        workloads = self._workloads[secret, canary.version]
+        workloads.update(_canary_workloads.trying(self._api, canary, self._served))
+        for workload in sorted(workloads)[:_MAX_WORKLOADS]:
+            try:
+                uid = _canary_workloads.uid_of(self._api, workload)
+                document = _workload_event(secret, canary, workload, uid, utc_now())
+                self._api.create(kube_paths.EVENTS.within(workload.namespace), document)
+            except ForbiddenError as error:  # as in a terminating namespace
+                log.warning("%s: cannot record the Event for its canary: %s", secret, error)

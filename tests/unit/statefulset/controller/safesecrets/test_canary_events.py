@@ -28,8 +28,9 @@ def replica(api, store, admit):
     return lambda served=("shop",), wall=time.time: CanaryEvents(Api(in_cluster(*api.found)), store, served, wall)
 
 
-def said(api):
-    return sorted((each["type"], each["reason"], each["message"]) for each in api.cluster.list("", "events", ""))
+def said(api, kinds=("Pod", "SafeSecret")):
+    events = [each for each in api.cluster.list("", "events", "") if each["involvedObject"]["kind"] in kinds]
+    return sorted((each["type"], each["reason"], each["message"]) for each in events)
 
 
 def test_each_step_is_one_event_at_the_first_pod(api, store, admit, replica):
@@ -154,3 +155,43 @@ def test_eviction_and_admission_of_a_first_pod_are_one_event(api, admit, replica
         replica().reconcile()
     message = "shop/db: version 2 is in a canary; one pod of Deployment shop/web tries it"
     assert said(api) == [("Normal", "CanaryWave", message)]
+    assert said(api, ["Deployment"]) == said(api)
+
+
+STEPS = {
+    "reloading pod": {"pod": "shop/web-1"},
+    "first pod": {"first_pods": (FirstPod("shop/Deployment/web", "shop/web", 1, uid="first"),)},
+    "restart": {"account": "shop/web"},
+}
+MAY_RESTART = {
+    "kind": "ClusterRoleBinding",
+    "metadata": {"name": "raftsafe-restart"},
+    "roleRef": {"kind": "ClusterRole", "name": "raftsafe-restart"},
+    "subjects": [{"kind": "ServiceAccount", "namespace": "raftsafe", "name": "safe-control"}],
+}
+
+
+@pytest.mark.parametrize(("step", "may_read"), [("reloading pod", False), ("first pod", True), ("restart", True)])
+def test_workload_gets_the_events_even_after_its_pod_is_gone(api, store, admit, replica, step, may_read):
+    if may_read:
+        api.cluster.rights = [*api.cluster.rights, MAY_RESTART]
+    deployment = api.cluster.put("apps", "deployments", {"metadata": {"name": "web", "namespace": "shop"}})
+    metadata = {
+        "name": "web-1",
+        "namespace": "shop",
+        "labels": {"raftsafe.io/injected": "true", "pod-template-hash": "abc"},
+        "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-abc", "controller": True}],
+    }
+    api.cluster.put("", "pods", {"metadata": metadata, "spec": {"serviceAccountName": "web"}})
+    events = replica()
+    admit(1, **STEPS[step])
+    events.reconcile()
+    api.cluster.delete(("", "pods", "shop", "web-1"))
+    store.change("POST", f"{PATH}/undo", {"why": "orders have stopped"})
+    events.reconcile()
+
+    expected = {"apiVersion": "apps/v1", "kind": "Deployment", "namespace": "shop", "name": "web"}
+    if may_read:
+        expected["uid"] = deployment["metadata"]["uid"]
+    reasons = [each["reason"] for each in api.cluster.list("", "events", "") if each["involvedObject"] == expected]
+    assert sorted(reasons) == ["CanaryUndone", "CanaryWave"]
