@@ -19,6 +19,8 @@ _PLACEHOLDER: Final = re.compile(rb"\s*(?:\$\{\w+\}|\{\{-?\s*\.[\w.]+\s*-?\}\})\
 _BYTE_ORDER_MARKS: Final = (codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _WHOLE_SECRET: Final = rb"""(?m)^ *kind: *["']?Secret["']?\r?$|"kind": *"Secret"|"encoding": *"base64"\s*\}\s*\Z"""
 """Matches in a Kubernetes Secret, and in the output of `safe get --reveal --json`."""
+_SOPS_CIPHERTEXT: Final = b"ENC[AES256_GCM,data:"
+"""Starts each value that SOPS has encrypted, in all of its file formats."""
 
 
 def is_placeholder(value: bytes) -> bool:
@@ -29,6 +31,9 @@ def is_placeholder(value: bytes) -> bool:
 def about_values(values: Mapping[str, bytes]) -> Iterator[Note]:
     for field, value in sorted(values.items()):
         what = "the value" if field == names.PLAIN_FIELD else f"the field {field}"
+        if _SOPS_CIPHERTEXT in value:
+            text = f"{what} is still encrypted by SOPS, so pods get its ciphertext; run `sops decrypt` first"
+            yield Note(SUSPICIOUS_VALUE, text, names_secret=False)
         for mistake in _mistakes(value):
             yield Note(SUSPICIOUS_VALUE, f"{what} {mistake}", level="note", names_secret=False)
 

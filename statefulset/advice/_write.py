@@ -77,7 +77,7 @@ class Write(msgspec.Struct, frozen=True, dict=True):
         sizes = {field: len(value) for field, value in self.values.items()}
         if isinstance(self.request, Declared):
             for field, sealed in self.request.sealed.items():
-                sizes[field] = _unsealed_size(sealed)
+                sizes[field] = unsealed_size(sealed)
         return sizes
 
     @functools.cached_property
@@ -139,7 +139,7 @@ def awaits_release(answer: Answer, *, canary: bool) -> bool:
     return canary and not answer.untried
 
 
-def _unsealed_size(sealed: str) -> int:
+def unsealed_size(sealed: str) -> int:
     """Return the size of a sealed value, which needs no key: after the dot, four characters encode three bytes."""
     _, _, encoded = sealed.partition(".")
     sealed_bytes = len(encoded.rstrip("=")) * 3 // 4

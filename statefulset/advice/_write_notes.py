@@ -45,6 +45,7 @@ def after(write: Write, answer: Answer, now_ms: int) -> Iterator[Note]:
     """Yield the notes about an accepted write. One that changes nothing is told only of lasting problems."""
     if has_changed(answer):
         yield from _field_notes.about_values(write, answer)
+        yield from _field_notes.about_kept_values(write, answer)
         yield from _setting_notes.about_grants(write)
         yield from _setting_notes.about_applier(write, answer)
         yield from _setting_notes.about_lost_settings(write, answer)

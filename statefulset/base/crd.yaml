@@ -116,22 +116,24 @@ spec:
                   pattern: ^(0+[smhdwy])*(0*[1-9][0-9]*(\.[0-9]+)?|0*\.0*[1-9][0-9]*)[smhdwy](([0-9]*\.)?[0-9]+(ns|us|µs|ms|s|m|h|d|w|y))*$
                 applier:
                   description: >-
-                    The workload, as namespace/serviceaccount, that gets each new version first and makes another system
-                    accept it. It needs a grant. An empty string removes it. Without this field, it is unchanged.
+                    The service account that gets each new version first and makes another system accept it: a name in this
+                    namespace, or namespace/name. It needs a grant. An empty string removes it. Without this field, it is
+                    unchanged.
                   type: string
                   maxLength: 317
-                  pattern: ^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?/[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?)?$
+                  pattern: ^(([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?/)?[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?)?$
                 grants:
                   description: >-
-                    Workloads that receive it, as namespace/serviceaccount; "*" in either part matches all. An empty list
-                    revokes all grants. Without this field, the store's grants are unchanged (`safe grant`).
+                    The service accounts that receive it: a name in this namespace, or namespace/name; "*" in either part
+                    matches all. An empty list revokes all grants. Without this field, the store's grants are unchanged
+                    (`safe grant`).
                   type: array
                   maxItems: 4096
                   x-kubernetes-list-type: set
                   items:
                     type: string
                     maxLength: 317
-                    pattern: ^(\*|[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)/(\*|[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?)$
+                    pattern: ^((\*|[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)/)?(\*|[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?)$
                 notBefore:
                   description: Not delivered before this time (RFC 3339). A date means its start in UTC.
                   type: string
@@ -251,6 +253,15 @@ spec:
                     message:
                       description: What the step waits for, and whether the rotation is overdue or has failed.
                       type: string
+                hasCanary:
+                  description: The last accepted spec asks for a canary. An Event warns if the next one does not.
+                  type: boolean
+                hasPause:
+                  description: The last accepted spec asks for a pause. An Event warns if the next one does not.
+                  type: boolean
+                grantedElsewhere:
+                  description: All grants are for other namespaces, and an Event has warned of that.
+                  type: boolean
                 sealedHash:
                   type: string
                 delivered:

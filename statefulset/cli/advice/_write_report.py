@@ -5,6 +5,7 @@ No lookup fails a command, and one that the user may not make is skipped.
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import time
 from collections import defaultdict
@@ -13,11 +14,11 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from msgspec.structs import replace
 
-from node.model import queries
+from node.model import queries, routes
 from node.model.answers import Secret
 from node.model.requests import Declared
 from statefulset import output
-from statefulset.advice import _note, _write, _write_notes
+from statefulset.advice import _field_notes, _note, _write, _write_notes
 from statefulset.advice._note import Note
 from statefulset.advice._write import Answer, Write
 from statefulset.cli.advice import cluster_notes, removal_notes, rotation_warnings, write_warnings
@@ -80,10 +81,18 @@ class Report:
                     output.note(str(_with_secret_name(note, write)))
             if not write.is_dry_run:
                 removal_notes.note_patch(self._client, answer, write.removed, canary=write.request.canary)
+                self._warn_of_regenerated(write, answer)
             if write.concerns_applier(answer):
                 rotation_warnings.warn_of_logins(self._client, write.name)
         limit.report_left_out()
         self._warn_of_cluster(results)
+
+    def _warn_of_regenerated(self, write: Write, answer: Answer) -> None:
+        if not isinstance(write.request, Declared) or not _field_notes.newly_generated(write, answer):
+            return
+        with contextlib.suppress(ClientError):
+            versions = self._client.get(routes.HISTORY, write.name).data.versions
+            output.note_each(_field_notes.about_regenerated(write, answer, versions))
 
     def _warn_of_cluster(self, results: Sequence[tuple[Write, Answer]]) -> None:
         """Print the warnings about SafeSecrets, service accounts and workloads."""

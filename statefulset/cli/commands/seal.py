@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+from msgspec.structs import replace
 
 from node.model import routes
 from node.model.attributes import Attributes
@@ -15,7 +16,7 @@ from statefulset.cli.advice import emptied_fields, rotation_warnings
 from statefulset.cli.input import files, times
 from statefulset.cli.input.fields import VALUE_SECTIONS, FieldValues, Sources, source_options
 from statefulset.cli.sealing import public_key, seal
-from statefulset.client import attributes
+from statefulset.client import _accounts, attributes
 from statefulset.client.errors import usage
 
 DELETION_POLICIES = ("Delete", "Retain")
@@ -23,6 +24,8 @@ MAX_ANNOTATIONS_BYTES = 256 << 10
 """The limit for the annotations of an object. `kubectl apply` copies the manifest into one, except with
 --server-side.
 """
+_ANY_NAMESPACE = "default"
+"""Stands in for the namespace of a SafeSecret while the name of a service account is validated."""
 
 
 def manifest(
@@ -32,6 +35,7 @@ def manifest(
     change: Attributes,
     policy: str,
     canary: bool = False,
+    pause: bool = False,
 ) -> dict[str, Any]:
     """Build the SafeSecret resource (raftsafe.io/v1alpha1, see statefulset/base/crd.yaml).
 
@@ -44,6 +48,8 @@ def manifest(
         spec["grants"] = list(dict.fromkeys(grants))
     if canary:
         spec["canary"] = True
+    if pause:
+        spec["pause"] = True
     return {
         "apiVersion": "raftsafe.io/v1alpha1",
         "kind": "SafeSecret",
@@ -52,12 +58,45 @@ def manifest(
     }
 
 
+class _Grant(arguments.Workload):
+    """A grant that may omit its namespace. It is written as given, because a CRD before 0.10.0 needs the namespace."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        super().convert(_accounts.qualified(str(value), _ANY_NAMESPACE), param, ctx)
+        return str(value)
+
+
+def _check_applier(_ctx: click.Context, _param: click.Parameter, text: str | None) -> str | None:
+    if text is None or text == times.NEVER:
+        return None
+    try:
+        times.parse_attribute("applier", _accounts.qualified(text, _ANY_NAMESPACE), 0)
+    except ValueError:
+        raise click.BadParameter("expected NAMESPACE/SERVICEACCOUNT, SERVICEACCOUNT, or never") from None
+    return text
+
+
 @click.command("seal", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
 @click.argument("name", type=arguments.SECRET, metavar="NAMESPACE/NAME", required=False)
 @source_options
-@options.grants_option("Grant it to this workload. Repeatable. Default: the grants in the store are unchanged.")
-@times.attribute_options
+@click.option(
+    "--for",
+    "grants",
+    multiple=True,
+    type=_Grant(),
+    metavar="[NAMESPACE/]ACCOUNT",
+    help="Grant it to this service account. Repeatable. Default: the grants in the store are unchanged.",
+)
+@times.time_options
+@click.option(
+    "--applier",
+    metavar="[NAMESPACE/]ACCOUNT",
+    callback=_check_applier,
+    help="Give each new version to this service account first, and to the others once its verify has confirmed it. "
+    "Default: unchanged.",
+)
 @options.canary_option
+@options.pause_option
 @click.option(
     "--deletion-policy",
     type=click.Choice(DELETION_POLICIES),
@@ -91,6 +130,8 @@ def seal_(
     key: Path | None,
     print_key: bool,
     timeout: float,
+    pause: bool = False,
+    applier: str | None = None,
     **sources: Any,
 ) -> None:
     """Print a SafeSecret that can be committed to Git. Only this store can decrypt its values, and only as these fields
@@ -98,8 +139,10 @@ def seal_(
 
     \b
       safe seal --print-key > sealing.pub
-      safe seal payments/db --sealing-key sealing.pub --for payments/api < password > db.yaml
+      safe seal payments/db --sealing-key sealing.pub --for api < password > db.yaml
       kubectl apply -f db.yaml
+
+    A service account without a namespace is in that of the SafeSecret, which needs raftsafe 0.10.0 in the cluster.
 
     Values come from the same sources as for `safe put`, and are not sent anywhere. Sealing the same value twice gives
     different output. With --rotate-every or --overlap, the fields of --generate are declared instead of sealed, and the
@@ -107,6 +150,10 @@ def seal_(
     """
     from statefulset import manifests
 
+    if pause and not canary:
+        raise usage("only a canary can be paused", "add --canary")
+    if applier:
+        change = replace(change, applier=applier)
     in_store = attributes.rotates(change)
     key_text = "" if in_store and not print_key else _load_public_key(key, timeout)  # generated fields need no key
     if print_key:
@@ -124,7 +171,7 @@ def seal_(
     sealed = seal(public_key(key_text or _load_public_key(key, timeout)), name, values.data) if values.data else {}
     change = attributes.with_patterns(change, values.patterns, canary)
     rotation_warnings.warn(name, change)
-    document = manifest(name, sealed, grants, change, deletion_policy, canary)
+    document = manifest(name, sealed, grants, change, deletion_policy, canary, pause)
     manifest_text = manifests.render([document]).strip()
     output.say(manifest_text)
     for field, value in values.values_to_show.items():

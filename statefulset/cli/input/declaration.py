@@ -1,6 +1,6 @@
 """Parses a YAML or JSON file that declares secrets, in our own format or as Kubernetes Secrets.
 
-Every scalar is a string: 007 is not 7, and yes is not true. Errors name the position in the file, and never quote its
+Every value is a string: 007 is not 7, and yes is not true. Errors name the position in the file, and never quote its
 values.
 
 `spec` is the mapping that declares one secret, and `written` is a field's value as the file has it: a string, or a
@@ -28,6 +28,9 @@ from statefulset.client.errors import REFUSED, ClientError, usage
 
 FORMAT_HINT: Final = "`safe apply --help` shows what a file looks like"
 _OPTIONAL_KEYS: Final = ("for", *attributes.OPTION_NAMES.values(), "canary", "pause")
+# kubectl and Helm read YAML 1.1, which has these spellings of a boolean.
+_TRUE: Final = ("true", "True", "TRUE", "yes", "Yes", "YES", "y", "Y", "on", "On", "ON")
+_FALSE: Final = ("false", "False", "FALSE", "no", "No", "NO", "n", "N", "off", "Off", "OFF")
 
 ReadFile = Callable[[str, str], bytes]
 """Returns the bytes of a file, given its path in the declaration and a label for errors. Raises ClientError."""
@@ -127,9 +130,9 @@ def _parse_secret(number: int, name: str, spec: Any, read_file: ReadFile, note: 
 
 
 def _parse_flag(name: str, spec: dict[str, Any], key: str) -> bool:
-    if spec.get(key, "false") not in ("true", "false"):
+    if spec.get(key, "false") not in (*_TRUE, *_FALSE):
         raise usage(f"`{key}` of {name} is neither true nor false", FORMAT_HINT)
-    return bool(spec.get(key) == "true")
+    return spec.get(key) in _TRUE
 
 
 def _null_word(written: Any) -> tree.Null | None:

@@ -124,6 +124,10 @@ def _attribute_option(name: str, word: str) -> Callable[[Any], Any]:
 
 attribute_options = options.combine(*(_attribute_option(name, word) for name, word in attributes.OPTION_NAMES.items()))
 """One option for each attribute. The command gets them together, as the argument `change`."""
+time_options = options.combine(
+    *(_attribute_option(name, word) for name, word in attributes.OPTION_NAMES.items() if name != "applier")
+)
+"""The same without --applier, for a command that declares that option itself."""
 
 
 def note_resolved(name: str) -> None:

@@ -1,8 +1,9 @@
 """Keeps the store as the SafeSecrets declare it, and reports on them.
 
 secrets.py        reconciles one SafeSecret against the API server and the store
-reconcile.py      decides the next action and the status; applier_condition.py adds one condition
+reconcile.py      decides the next action and the status; applier_condition.py and _stalled.py add a condition each
 _ownership.py     decides what the deletion of a SafeSecret does
 drift.py          describes the changes that a SafeSecret reverts
-_write_events.py  turns a write's warnings into Events; canary_events.py records the progress of canaries
+_write_events.py  turns a write's warnings into Events; _spec_events.py warns once of a risky spec
+canary_events.py  records the progress of canaries, also on the workloads that _canary_workloads.py finds
 """

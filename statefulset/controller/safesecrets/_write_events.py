@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Any, Final
 
-from node.model import kube_paths
+from node.model import kube_paths, routes
 from node.model.answers_changes import AppliedSecret
 from node.model.answers_consumers import Consumers
 from statefulset.advice import (
@@ -26,6 +26,7 @@ from statefulset.advice import (
 )
 from statefulset.advice._note import Note
 from statefulset.advice._write import Write
+from statefulset.client.errors import ClientError
 from statefulset.controller.safesecrets import reconcile
 from statefulset.controller.store import Store
 from statefulset.kube.api import Api
@@ -90,6 +91,16 @@ class WriteEvents:
         if answer.undone:  # the canary's own Event has this reason, and gives the cause
             messages[reconcile.UNDONE] = f"the canary of version {answer.version} was undone: {answer.undone.why}"
         return messages
+
+    def about_history(self, write: Write, answer: AppliedSecret) -> dict[str, str]:
+        if not _field_notes.newly_generated(write, answer):
+            return {}
+        try:
+            versions = self._store.get(routes.HISTORY, write.name).versions
+        except ClientError as error:  # the write has succeeded
+            log.warning("cannot read the history of %s for the warnings about a write: %s", write.name, error.message)
+            return {}
+        return _note.by_reason(_field_notes.about_regenerated(write, answer, versions))
 
     def about_pods(self, write: Write, answer: AppliedSecret) -> dict[str, str]:
         if answer.result == "unchanged" or not (write.grants or write.may_be_missed(answer)):

@@ -25,12 +25,12 @@ from msgspec import UNSET, structs
 
 from node.errors import Rejected
 from node.model import durations, patterns
-from node.model.answers import Secret, Version
+from node.model.answers import Canary, Secret, Version
 from node.model.attributes import KEPT, NONE, merge
 from node.model.requests import Declared
 from statefulset import output
 from statefulset.advice import _input_notes, _note, _setting_notes
-from statefulset.client import appliers, attributes, rotations
+from statefulset.client import _accounts, appliers, attributes, rotations
 from statefulset.client.canaries import describe_canary, describe_decision
 from statefulset.controller.safesecrets import _ownership
 from statefulset.controller.safesecrets._ownership import REPLACED_VERSION, VERSION_BEFORE
@@ -56,6 +56,8 @@ PAUSED: Final = "CanaryPaused"
 UNDONE: Final = "CanaryUndone"
 STORED: Final = "Stored"
 REFUSED: Final = "ApplierRefused"
+STALLED: Final = "Stalled"
+"""The type of the condition that _stalled.py adds to a final failure."""
 MAX_MESSAGE_CHARS: Final = 1024
 """The length of a condition's message. The API allows 32768, but the message is read in a terminal."""
 _UNREVERTED_SECONDS: Final = 900
@@ -262,7 +264,7 @@ def declared_secret(resource: Resource) -> Declared:
 
     If the spec has no `grants`, the store keeps the existing ones. An empty list removes them all.
     """
-    spec = resource["spec"]
+    spec = _resolved_spec(resource)
     try:
         # `merge` validates the attributes. KEPT is the empty change, so it adds none to those of the spec.
         declared = merge(KEPT, attributes.from_spec(spec))
@@ -279,6 +281,10 @@ def declared_secret(resource: Resource) -> Declared:
         pause=bool(spec.get("pause")),
         **declared.given(),
     )
+
+
+def _resolved_spec(resource: Resource) -> dict[str, Any]:
+    return _accounts.with_namespace(resource["spec"], resource["metadata"]["namespace"])
 
 
 def sealed_hash(resource: Resource) -> str:
@@ -353,17 +359,28 @@ def trial_status(resource: Resource, stored: Secret | None, now: str, marks: Mar
         if mark is not None and mark not in FAILED_MARKS:  # it passed, even if the secret has changed since
             return _stored_status(resource, version, now, mark == "untried")
     if stored is not None and own_canary is not None and own_canary.state == "running" and not stored.deleted:
-        progress = describe_canary(own_canary, resource["metadata"]["namespace"])
-        if own_canary.is_paused:
-            decision = describe_decision(name_of(resource))
-            return _with_ready_condition(resource, None, PAUSED, f"{progress}; {decision}", now)
-        return _with_ready_condition(resource, None, TRYING, progress, now)
+        reason = PAUSED if own_canary.is_paused else TRYING
+        return _with_ready_condition(resource, None, reason, _describe_running(resource, own_canary), now)
     outcome = f"version {version} was replaced or deleted during its canary"
     if own_canary is not None and own_canary.state == "undone":
         outcome = describe_canary(own_canary, resource["metadata"]["namespace"])
     return _with_ready_condition(
         resource, False, UNDONE, f"{outcome}; it is not written again until the spec changes", now
     )
+
+
+def _describe_running(resource: Resource, canary: Canary) -> str:
+    """Describe a canary for somebody whose deployment waits for it.
+
+    Sealed values cannot be compared, so any spec may be a rollback in an incident, which an undo would defeat.
+    """
+    name = name_of(resource)
+    progress = describe_canary(canary, resource["metadata"]["namespace"])
+    rollback = f"if this is a rollback, `safe rollout promote {name}` gives it to all pods now"
+    if canary.is_paused:
+        tools = "a tool that waits for Ready cannot end the pause, so give Helm 4 --wait=legacy"
+        return f"{progress}; {rollback}; otherwise, {describe_decision(name)}; {tools}"
+    return f"{progress}; {rollback}; a canary can outlast the timeout of Helm or Flux, so set that to 15m"
 
 
 def _stored_status(resource: Resource, version: int, now: str, is_untried: bool = False) -> dict[str, Any]:
@@ -391,7 +408,7 @@ def with_refusal(resource: Resource, status: Mapping[str, Any], refusal: str, no
 
 def warnings(resource: Resource, now: str) -> dict[str, str]:
     """Returns the warnings about a spec that the store has accepted, by the reason of their Event."""
-    declared = attributes.from_spec(resource["spec"])
+    declared = attributes.from_spec(_resolved_spec(resource))
     now_ms = round(datetime.fromisoformat(now).timestamp() * 1000)
     conflicts = _setting_notes.about_conflicts(name_of(resource), declared, None, now_ms)
     notes = [*_input_notes.about_patterns(declared.patterns), *conflicts]
@@ -469,7 +486,7 @@ def _with_ready_condition(
         "observedGeneration": resource["metadata"].get("generation", 0),
         "lastTransitionTime": previous["lastTransitionTime"] if previous.get("status") == condition_status else now,
     }
-    others = [other for other in status.get("conditions") or () if other["type"] != "Ready"]
+    others = [other for other in status.get("conditions") or () if other["type"] not in ("Ready", STALLED)]
     if PENDING_CANARY in status:
         status[PENDING_CANARY] = None  # a merge patch removes it
     return status | {

@@ -24,7 +24,15 @@ from statefulset.advice._write import Write
 from statefulset.client.canaries import describe_untried
 from statefulset.client.errors import UNAVAILABLE, ClientError, Tolerating
 from statefulset.controller import event_schedule
-from statefulset.controller.safesecrets import _ownership, _write_events, applier_condition, drift, reconcile
+from statefulset.controller.safesecrets import (
+    _ownership,
+    _spec_events,
+    _stalled,
+    _write_events,
+    applier_condition,
+    drift,
+    reconcile,
+)
 from statefulset.controller.safesecrets.canary_events import untried_event
 from statefulset.controller.safesecrets.reconcile import (
     API_VERSION,
@@ -91,6 +99,7 @@ class SecretReconciler:
             resource = self._api.get(path_of(name))
             if resource is None:
                 return None
+            stored = None
             try:
                 # The store is not read yet, so that this works while it is down.
                 finalizer_change = reconcile.decide_finalizer(resource)
@@ -116,10 +125,11 @@ class SecretReconciler:
                         continue
                 self._carry_out(resource, action, stored)
             except InvalidSpec as error:
-                self._write_status(resource, reconcile.failed_status(resource, "Invalid", str(error), self._now()))
+                status = reconcile.failed_status(resource, "Invalid", str(error), self._now())
+                self._write_status(resource, _stalled.updated(status, is_final=True))
                 return RESYNC_SECONDS
             except ClientError as error:
-                return self._report_store_error(resource, error)
+                return self._report_store_error(resource, error, stored)
         # The steps of this call are used up, so continue soon.
         return POLL_SECONDS
 
@@ -177,6 +187,7 @@ class SecretReconciler:
                 self._write_status(resource, reconcile.applied_status(resource, version, self._now(), stored))
                 log.info("%s is at version %d in the store", name, version)
                 self._warn_of_write(resource, _ownership.warnings(resource))
+                self._warn_of_write(resource, self._write_events.about_history(write, answer))
                 self._warn_of_write(resource, self._write_events.about_pods(write, answer))
 
     def _undelete(self, name: str) -> None:
@@ -234,7 +245,7 @@ class SecretReconciler:
             return secret, self._store.get(routes.HISTORY, name).versions
         return None, ()
 
-    def _report_store_error(self, resource: MutableDocument, error: ClientError) -> float:
+    def _report_store_error(self, resource: MutableDocument, error: ClientError, stored: Secret | None) -> float:
         """Report an error from the store, and return the seconds until the next attempt.
 
         If the store is only temporarily unavailable, the status is kept. It is also kept if the store refuses the
@@ -252,7 +263,8 @@ class SecretReconciler:
         status = reconcile.failed_status(resource, reason, text, self._now())
         if is_lasting:  # the write is only delayed, so it stays announced
             status |= pick(resource.get("status"), _ANNOUNCEMENTS)
-        self._write_status(resource, status)
+        is_final = _stalled.is_final_refusal(resource, error, waits_for_applier=bool(stored and stored.applying))
+        self._write_status(resource, _stalled.updated(status, is_final=is_final))
         if reconcile.is_being_deleted(resource):
             metadata = resource["metadata"]  # the finalizer also blocks the deletion of its namespace
             text = (
@@ -318,10 +330,15 @@ class SecretReconciler:
         return min(RESYNC_SECONDS, POLL_SECONDS + reconcile.seconds_until_rotation(stored, time.time() * 1000))
 
     def _report_progress(self, resource: MutableDocument, status: dict[str, Any], stored: Secret | None) -> None:
-        """Write `status` with the state of the rotation and the applier, and an Event if the applier is late."""
+        """Write `status` with the state of the rotation and the applier, and the Events that are due."""
         status = reconcile.with_rotation(resource, status, stored)
         status = applier_condition.updated(resource, status, stored, self._now())
-        # The Event goes first: once the status is written, nothing shows that it is missing.
+        is_undone = reconcile.ready_condition(status)["reason"] == reconcile.UNDONE
+        status = _stalled.updated(status, is_final=is_undone)
+        status = _spec_events.with_notes(resource, status)
+        # The Events go first: once the status is written, nothing shows that they are missing.
+        for reason, text in _spec_events.warnings(resource).items():
+            self._warn(resource["metadata"], reason, text)
         if message := applier_condition.warning(resource["status"], status):
             self._warn(resource["metadata"], applier_condition.TYPE, message)
         self._write_status(resource, status)

@@ -15,7 +15,7 @@ from sidecar.wire.names import MAX_FIELDS
 from statefulset import output
 from statefulset.advice import unrequested
 from statefulset.advice._typos import secret_first, typo_first
-from statefulset.client import merge
+from statefulset.client import _accounts, merge
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding, Level, few
 from statefulset.doctor.moves._causes import about
@@ -176,7 +176,7 @@ def _offer(scene: Scene, workload: Workload, name: str) -> _Offer | None:
         offer = _Offer(frozenset(each.name for each in secret.fields), secret.grants, declared)
     if declared is None or declared.is_live or not declared.exists_for(workload.source):
         return offer
-    spec = declared.body["spec"]
+    spec = _accounts.with_namespace(declared.body["spec"], declared.namespace)
     current = offer or _Offer(frozenset(), (), None)
     suffixes = ("", ".next", ".previous") if spec.get("overlap") else ("",)
     keys = {*spec.get("sealed", ()), *(key + suffix for key in spec.get("generate", ()) for suffix in suffixes)}
@@ -205,7 +205,8 @@ def _check_secret(scene: Scene, workload: Workload, name: str, need: _Need) -> I
         remedy = reasons.grant_remedy(name, workload.account, remedy)
         is_own = name.startswith(f"{workload.source.namespace}/")
         if is_own and offer.declared_by and "grants" in offer.declared_by.body.get("spec", ()):
-            remedy = f"add {workload.account} to the grants of {offer.declared_by.at('spec', 'grants')}"
+            account_name = workload.account.partition("/")[2]
+            remedy = f"add {account_name} to the grants of {offer.declared_by.at('spec', 'grants')}"
         remedy = grants.account_first(_likely_accounts(scene, workload, name, offer), remedy)
         remedy += _hook_note(scene, workload, name)
         yield about(workload.source, "secrets", "FAIL", what, remedy, cause=f"{name} is not granted")

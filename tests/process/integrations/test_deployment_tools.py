@@ -188,6 +188,16 @@ def test_pipeline_never_sees_success_for_the_previous_version(team, deploy):
     assert health(team.resource(), team.folder) == "Healthy"
 
 
+def test_helm_4_fails_at_once_for_a_refused_spec_and_can_roll_back(team):
+    team.declare()
+    team.run("$HELM4 install web ./one --wait")
+    team.run("sed -i 's/  value:/  other:/' two/templates/db.yaml")
+    upgrade = team.run("$HELM4 upgrade web ./two --wait --rollback-on-failure --timeout 60s", check=False)
+    assert "status: Failed" in upgrade.stderr
+    assert "deadline exceeded" not in upgrade.stderr
+    assert "has been rolled back" in upgrade.stderr
+
+
 def test_revert_during_a_pause_ends_it(team):
     team.declare(deletionPolicy="Retain", canary=True, pause=True)
     team.run(APPLY)

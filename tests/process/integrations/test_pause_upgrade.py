@@ -18,7 +18,7 @@ from ...lab import host
 from ...waiting import until
 from ..upgrade import builds
 from ..upgrade.cluster import NEW, PATIENCE, Cluster
-from .clusters import account, reconciler
+from .clusters import RECONCILE_ONCE, account, reconciler
 from .control_plane import Store, control_plane
 from .programs import need, shell
 
@@ -33,19 +33,6 @@ REQUESTS = {
     ("apply", "-f", "-"): FILE,
 }
 RESOURCES = "/apis/raftsafe.io/v1alpha1/namespaces/shop/safesecrets"
-RECONCILE = """
-import os, sys
-from pathlib import Path
-from statefulset.client.connection import Connection
-from statefulset.controller.safesecrets.secrets import SecretReconciler
-from statefulset.controller.store import Store
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import in_cluster
-
-server, ca_file, token, account = sys.argv[1:]
-with Store(Connection((server,), Path(ca_file), Path(token)), server, 20.0) as store:
-    SecretReconciler(Api(in_cluster(Path(account), os.environ)), store).reconcile("shop/db")
-"""
 
 
 @pytest.fixture(scope="module")
@@ -162,7 +149,7 @@ def test_old_safe_control_cannot_write_a_value_without_its_pause(plane, old):
         python, source, _ = old.commands["safe"]
 
         def reconcile_with_old():
-            command = [python, "-c", RECONCILE, store.servers()[0], store.folders.ca_file, token, folder]
+            command = [python, "-c", RECONCILE_ONCE, store.servers()[0], store.folders.ca_file, token, folder]
             return subprocess.run(command, env=environment, cwd=source, capture_output=True, text=True, check=False)
 
         def stored():

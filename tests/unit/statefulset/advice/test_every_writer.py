@@ -154,6 +154,7 @@ def rotating(pattern=PATTERN, field="password", **settings):
 
 SEALED = {"safesecret": "safe-control sees only the size, so `safe seal` says it"}
 KEEPS = {"patch": "it keeps what it does not name"}
+ONLY_DECLARED = dict.fromkeys(("put", "patch"), "it asks for a change, and does not declare a state")
 NO_REVOKING = KEEPS | {"put": "it refuses to drop a grant"}
 ROTATES = ("patch", "--generate", f"password={PATTERN}", "--rotate-every", "30d")
 CLEARS = {"safesecret": "it clears the validity window that it omits"}
@@ -165,6 +166,14 @@ CASES = {
     "newline": Case("the field password ends in a newline", password("second\n"), cannot=SEALED),
     "byte-order mark": Case("starts with a byte-order mark", password("\ufeffsecond"), cannot=SEALED),
     "placeholder": Case("is a placeholder", password("${PASSWORD}"), cannot=SEALED),
+    "SOPS": Case("encrypted by SOPS", password("ENC[AES256_GCM,data:eA==,iv:eA==,tag:eA==,type:str]"), cannot=SEALED),
+    "kept value": Case("to replace it now: safe rotate shop/db", rotating(), cannot=ONLY_DECLARED),
+    "returning field": Case(
+        "to restore the old one: safe rollback shop/db --to 1",
+        rotating(),
+        command("patch", "--remove", "password"),
+        cannot=ONLY_DECLARED,
+    ),
     "manifest": Case("is a whole secret", password("apiVersion: v1\nkind: Secret\n"), cannot=SEALED),
     "broken JSON": Case("JSON", password('{"a": 1'), command("patch", "--field", "password", stdin='{"a": 1}')),
     "removed field": Case("replaces all fields, so user was removed", Change({"password": "second"}), cannot=KEEPS),

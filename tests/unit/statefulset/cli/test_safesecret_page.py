@@ -19,7 +19,7 @@ PAGE = (ROOT / "docs/git.md").read_text("utf-8")
 SCHEMA = VERSION["schema"]["openAPIV3Schema"]["properties"]
 SPEC = SCHEMA["spec"]["properties"]
 TYPES = {"object": "map", "array": "list"}
-COMMANDS, EXAMPLE = re.findall(r"^```\w+\n(.*?)^```", PAGE.partition("\n## Spec\n")[0], re.M | re.S)
+_, COMMANDS, EXAMPLE = re.findall(r"^```\w+\n(.*?)^```", PAGE.partition("\n## Several environments\n")[0], re.M | re.S)
 
 
 def rows(heading: str) -> list[list[str]]:

@@ -150,6 +150,13 @@ def test_wait_gives_an_undo_a_few_seconds_to_arrive(safe, tried, version, summar
     assert result.code == 1 and f"{summary} pod has it" in result.text
 
 
+@pytest.mark.parametrize(("word", "pause"), [("TRUE", "paused"), ("yes", "paused"), ("Off", "")])
+def test_apply_reads_a_boolean_as_kubectl_does(safe, tried, word, pause):
+    file = f"secrets: {{payments/db: {{value: three, canary: True, pause: {word}}}}}"
+    assert safe("apply", "-f", "-", stdin=file.encode()).code == 0
+    assert tried.node.store.get("payments/db").trying.pause == pause
+
+
 def test_apply_starts_a_canary_that_the_file_requests(safe, tried):
     file = "secrets: {payments/db: {value: three, canary: true}, payments/other: {value: x, canary: false}}"
     assert safe("apply", "-f", "-", stdin=file.encode()).code == 0

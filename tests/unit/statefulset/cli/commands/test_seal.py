@@ -54,3 +54,19 @@ def test_generated_values_are_shown_on_request_and_never_in_the_manifest(safe, s
     value = server.node.sealing.open("a/b", "pw", yaml.safe_load(done.text)["spec"]["sealed"]["pw"]).decode()
     assert f"pw={value}" in done.error.splitlines() and value not in done.text
     assert "pw=" not in safe(*words).error
+
+
+def test_a_pause_is_written_only_with_a_canary(safe) -> None:
+    assert yaml.safe_load(safe("seal", "a/b", "--canary", "--pause", stdin=b"v").text)["spec"]["pause"] is True
+    assert "pause:" not in safe("seal", "a/b", "--canary", stdin=b"v").text
+    assert safe("seal", "a/b", "--pause", stdin=b"v").code == 2
+
+
+def test_service_accounts_are_written_as_given(safe) -> None:
+    done = safe("seal", "a/b", "--for=web", "--for=a/job", "--for=*", "--applier=web", stdin=b"v")
+    spec = yaml.safe_load(done.text)["spec"]
+    assert spec["grants"] == ["web", "a/job", "*"]
+    assert spec["applier"] == "web"
+    assert "applier:" not in safe("seal", "a/b", "--applier=never", stdin=b"v").text
+    for option in ("--for=", "--for=/web", "--for=Web", "--applier=*", "--applier="):
+        assert safe("seal", "a/b", option, stdin=b"v").code == 2

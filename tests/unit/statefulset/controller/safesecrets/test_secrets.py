@@ -370,7 +370,8 @@ def test_canary_of_a_mismatched_certificate_gets_events_and_is_not_applied_again
     index = server.node.store.index
     reconciler.reconcile("shop/db")
     assert server.node.store.index == index
-    (condition,) = api.cluster.read(*KEY)["status"]["conditions"]
+    condition, stalled = api.cluster.read(*KEY)["status"]["conditions"]
+    assert stalled["type"] == "Stalled"
     assert condition["reason"] == "CanaryUndone" and "does not match" in condition["message"]
     events = {event["reason"] for event in api.cluster.list("", "events", "") if "does not match" in event["message"]}
     assert events == {"InvalidCertificate", "CanaryUndone"}

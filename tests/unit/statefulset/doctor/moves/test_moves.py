@@ -46,6 +46,7 @@ CORRECT = {
     "wildcard grant": (WEB, {"secrets": [secret(grants=["shop/*"])]}),
     "optional and absent from both": (OPTIONAL, {"secrets": []}),
     "declared with the release": (WEB + DECLARED, {"secrets": []}),
+    "granted without a namespace": (WEB + DECLARED.replace("shop/default", "default"), {"secrets": []}),
     "policy overridden": (WEB + ALLOW, {"live": DENY}),
     "hook before the policy": (HOOK + DENY, {}),
     "another group's policy": (WEB + DENY.replace("v1", "projectcalico.org/v3"), {}),
