@@ -1,6 +1,6 @@
 """The guides' pipelines are green for a right key and red for a wrong one, and a revert brings the first key back.
 
-Only the check uses the key: no pod has `verify`, and the worker has no port.
+With a put, only the check uses the key: no pod has `verify`, and the worker has no port.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from dataclasses import dataclass
 import pytest
 
 from ...checkout import ROOT
+from . import from_git
 from .environment import PASSED, UNDONE
 from .pipeline import Step
 from .release import Release
@@ -80,10 +81,13 @@ class Way:
     revert: Callable[[Release], None]
 
 
+OVERLAYS = from_git.Overlays()
 WAYS = {
     "put-check": Way(staging, put_and_check, revert_put),
     "put-deploy-check": Way(production, put_deploy_and_check, revert_put),
     "racing-jobs": Way(production, two_racing_jobs, revert_put),
+    "safesecret-helm": Way(from_git.install_chart, from_git.upgrade_chart, from_git.roll_back_chart),
+    "safesecret-overlays": Way(OVERLAYS.install, OVERLAYS.change, OVERLAYS.revert),
 }
 
 
