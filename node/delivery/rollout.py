@@ -368,13 +368,18 @@ def application_health(record: Record, receipt: Receipt, wall_ms: int, since: in
             return unknown  # the pod may be shutting down
         if report.told < min(since, receipt.index):
             return unknown  # the application has not been notified of this version yet
-        if receipt.verifies and not report.told and not report.unwell:
-            return unknown  # its first health check has no result yet
+        if _awaits_first_check(receipt, report):
+            return unknown
         return not report.unwell, report.unwell
     if report_age_ms < ASSUME_HEALTHY_AFTER_MS:
         return unknown
     problem = "" if report is None else report.notify or _render_error(record, report)
     return not problem, problem
+
+
+def _awaits_first_check(receipt: Receipt, report: m.Report) -> bool:
+    """Return whether the first health check has no result yet. A held pod that asks for a restart has a `told`."""
+    return receipt.verifies and not report.unwell and (not report.told or bool(report.held))
 
 
 def _render_error(record: Record, report: m.Report) -> str:

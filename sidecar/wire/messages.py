@@ -151,7 +151,7 @@ class Report(Declared):
     def from_body(cls, body: codec.Body) -> Self:
         """Decode a report without `omitted`, which Receipt decodes. Raises ProtocolError."""
         *before_omitted, held, held_for, verified = codec.decode(cls, body)
-        values = [*before_omitted, {}, held, held_for, verified]
+        values: list[Any] = [*before_omitted, {}, held, held_for, verified]
         return cls(*values)
 
 

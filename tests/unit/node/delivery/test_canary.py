@@ -272,3 +272,9 @@ def test_pod_that_reconnects_without_the_file_gets_the_version_on_trial_only_if_
     for sent in (expected, []):
         report_started_with(world, number, started)
         assert world.said(world.take(number)) == sent
+
+
+def test_held_pod_is_not_healthy_although_it_has_confirmed_its_files(record: Any) -> None:
+    """It confirms them when it asks for a restart, which a change of another secret can cause."""
+    report = m.Report(told=12, held="verify has not answered yet")
+    assert standing(record, "a", 2, verifies=True, report=report).well is None
