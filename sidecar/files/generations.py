@@ -273,9 +273,7 @@ class Generations:
             if file.data is not None:
                 omitted[path] = manifest.omitted_versions(before, path, file.omitted, changes)
         after = replace(after, omitted={path: names for path, names in omitted.items() if names})
-        # What was verified says nothing about another store's versions of the same numbers.
-        if self.hold_marker == manifest.VERIFIED and before.store != after.store:
-            after = replace(after, trials={})
+        after = self._without_former_trials(after)
         # Record the versions that the application started with, for the changes that affect it.
         if self._track_started:
             used = changes.keys() - update.unused
@@ -297,6 +295,12 @@ class Generations:
         self.notification_pending = notification_pending
         yield
         yield from self._remove_obsolete()
+
+    def _without_former_trials(self, after: Manifest) -> Manifest:
+        """Forget the verified versions when the store changes, because its versions of those numbers are others."""
+        if self.hold_marker == manifest.VERIFIED and self.manifest.store != after.store:
+            return replace(after, trials={})
+        return after
 
     def _replace_manifest(self, after: Manifest) -> Iterator[None]:
         """Replace only the manifest, because the versions have changed but the contents have not.
