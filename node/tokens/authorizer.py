@@ -18,6 +18,7 @@ from typing import Final, TypeVar
 
 from node.clock import Clock
 from node.errors import DOCS, Rejected, Retry
+from node.model import shell
 from node.model.routes import CLUSTERS
 from node.settings import MAX_TOKEN
 from node.tokens.answer_cache import AnswerCache
@@ -148,9 +149,9 @@ class Authorizer:
     @property
     def _audience_hint(self) -> str:
         return (
-            f"create one with `kubectl create token NAME --audience {self._audience}`, or project it; in a kubeconfig, "
-            "it needs the API server's audience as a second --audience, which is usually the issuer in "
-            "`kubectl get --raw /.well-known/openid-configuration`"
+            f"create one with `kubectl create token NAME --audience {shell.names(self._audience)}`, or project it; "
+            "in a kubeconfig, it needs the API server's audience as a second --audience, which is usually the "
+            "issuer in `kubectl get --raw /.well-known/openid-configuration`"
         )
 
     async def team_of(self, token: str) -> str:

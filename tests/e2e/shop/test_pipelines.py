@@ -26,6 +26,7 @@ def guide_commands(release: Release) -> tuple[str, str]:
     blocks = re.findall(r"^```sh\n(.*?)^```", (ROOT / "docs/canary.md").read_text("utf-8"), re.MULTILINE | re.DOTALL)
     (script,) = (block for block in blocks if block.startswith("version="))
     script = script.replace("example/payments", release.secret).replace(CHECK, str(ROOT / CHECK))
+    script = script.replace(" &&\n", "\n")  # the job's shell stops at a failure, and tests put steps between the lines
     put, _, rest = script.partition("\n")
     return f"API_KEY=$(cat)\n{put}", rest
 
