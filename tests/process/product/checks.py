@@ -45,9 +45,15 @@ def store(world, state, changed):
 
 
 def _history(world, name, secret):
-    actual = [one["version"] for one in reversed(world.get(f"secrets/{name}/history")["versions"])]
-    expected = [one.number for one in secret.versions]
+    versions = world.get(f"secrets/{name}/history")["versions"][::-1]
+    actual = [(one["version"], one["author"]["kind"]) for one in versions]
+    expected = [(one.number, one.author) for one in secret.versions]
     require(actual == expected, "state", f"{name} keeps the versions {actual}, not {expected}")
+    for found, one in zip(versions[1:], secret.versions[1:], strict=True):
+        previous = secret.find(one.number - 1)
+        actual = found.get("changes")
+        expected = previous and model.changes_between(previous, one)
+        require(actual == expected, "state", f"version {one.number} of {name} has changed {actual}, not {expected}")
     for one in () if secret.deleted else secret.versions:
         require(
             world.fields(name, one.number) == one.fields, "state", f"version {one.number} of {name} has other values"

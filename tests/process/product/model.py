@@ -24,12 +24,13 @@ class Refused(Exception):
 @dataclass(frozen=True)
 class Version:
     """`fields`: sorted (name, value). `past`: "tried" if it never passed its canary, "deleted" if the secret was deleted
-    while all pods had it. `saved`: its grants and window when a restore replaced it."""
+    while all pods had it. `saved`: its grants and window when a restore replaced it. `author`: the kind of its author."""
 
     number: int
     fields: tuple
     past: str = ""
     saved: tuple | None = None
+    author: str = "serviceaccount"
 
 
 @dataclass(frozen=True)
@@ -156,6 +157,23 @@ def _next_version(secret, fields, kept=None, spared=None, **changes):
     return replace(secret, **{"versions": versions, "canary": None, "deleted": False, **changes})
 
 
+def written_by(secret, author):
+    return replace(secret, versions=(*secret.versions[:-1], replace(secret.current, author=author)))
+
+
+def changes_between(older, newer):
+    """What the history says about `newer` to a user who may reveal it."""
+    old = dict(older.fields)
+    new = dict(newer.fields)
+    return {
+        "base": older.number,
+        "added": sorted(new.keys() - old.keys()),
+        "changed": sorted(field for field in old.keys() & new.keys() if old[field] != new[field]),
+        "removed": sorted(old.keys() - new.keys()),
+        "perhaps_changed": [],
+    }
+
+
 def put(
     secret,
     fields,
@@ -249,7 +267,7 @@ def undo(secret):
         "canary": replace(trial, undone=True, pause="", undone_with_pause=bool(trial.pause)),
         "deleted": before.past == "deleted",
     }
-    return _next_version(secret, before.fields, **changes)
+    return written_by(_next_version(secret, before.fields, **changes), "undo")
 
 
 def is_paused(secret):
@@ -375,11 +393,13 @@ def _restored(saved, there, **new):
         if all(settled) and settled[0][0] == settled[1][0] and not (there.deleted or there.trial):
             new = new | {"spares": way_back(there)}
     if saved.trial:
-        there = put(there, saved.current.fields, grants=saved.grants, **new)
+        there = written_by(put(there, saved.current.fields, grants=saved.grants, **new), saved.current.author)
         there = replace(there, versions=(*there.versions[:-1], replace(there.current, past="tried")), deleted=True)
     if saved.settled() is None:
         return there
-    return put(there, saved.settled()[0], grants=saved.grants, window=saved.settled()[1], **new)
+    original = saved.find(saved.trial.before) if saved.trial else saved.current
+    there = put(there, original.fields, grants=saved.grants, window=saved.settled()[1], **new)
+    return written_by(there, original.author)
 
 
 # -- limits -----------------------------------------------------------------------------------------------------------

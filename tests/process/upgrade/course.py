@@ -15,6 +15,7 @@ from statefulset.dev.errors import DevError
 
 from . import load
 from .api import Client
+from .authors import AuthoredSecret
 from .builds import Build
 from .cluster import NEW, Cluster
 from .inheritance import Inheritance
@@ -47,6 +48,7 @@ class Course:
         self._rest, self._said = rest, said
         self._turn = 0
         self._old_reads = 1
+        self._authored = AuthoredSecret()
         self._files = {pod: cluster.files(pod, load.rotated(pod)) for pod in cluster.workloads}
 
     def run(self, used: Callable[[], None], *, thorough: bool) -> None:
@@ -94,6 +96,9 @@ class Course:
             self._back(name)
         self._phase(f"level {level}")
         cluster.wait_level(level)
+        self._authored.write(Client(cluster.access()), level)
+        for name in cluster.names:
+            self._check_history(name)
         self._pause()
         name = self._rng.choice(cluster.names)
         self._problems_of_others("")
@@ -119,6 +124,7 @@ class Course:
 
     def _move(self, name: str, to: Build) -> None:
         self._phase(f"{name} to {to.name}")
+        self._authored.write(Client(self._cluster.access(name)), self._old_reads)
         self._cluster.replace(name, to)
         self._back(name)
         self._exchange_sidecar()
@@ -165,11 +171,17 @@ class Course:
     def _back(self, name: str) -> None:
         """Ready, and it answers as the store always did; and the pods have what they always had."""
         self._cluster.wait_readyz(name)
+        if self._cluster.builds[name] == NEW:
+            self._check_history(name)
         for line in self._inheritance.changed(Client(self._cluster.access(name))):
             self._problem(f"{name} answers otherwise: {line}")
         for pod, files in self._files.items():
             if (found := self._cluster.files(pod, load.rotated(pod))) != files:
                 self._problem(f"{pod} has other files than before: {sorted(found)} and not {sorted(files)}")
+
+    def _check_history(self, name: str) -> None:
+        for line in self._authored.problems(Client(self._cluster.access(name))):
+            self._problem(f"{name}: {line}")
 
     def _phase(self, name: str) -> None:
         self._used()
