@@ -50,6 +50,8 @@ PERMISSIONS: Final = (
         for resource in rule["resources"]
     ),
 )
+SEE_LEADER: Final = {"resourceAttributes": {"group": "raftsafe.io", "resource": "safeclusters", "verb": "get"}}
+"""The review of an optional permission. Without it, the report does not say which kills hit the leader."""
 
 
 def reviews(store: str, run: str) -> Iterator[tuple[str, dict[str, Any]]]:

@@ -110,6 +110,7 @@ class ClusterRun:
         self._as_writer = ClusterOptions(user.context, store.namespace, f"{workspace.namespace}/{WRITER}", True)
         """The options for connecting to the store as the writer's service account."""
         self._as_user = ClusterOptions(user.context, store.namespace, explicit=True)
+        self._may_see_leader = False
         self._namespace = RunNamespace(user.api, workspace)
         self._pods = kube_paths.PODS.within(store.namespace)
         """The API path of the store's pods."""
@@ -129,6 +130,7 @@ class ClusterRun:
         self._record.planned = len(kills)
         left: list[str] = []
         try:
+            self._may_see_leader = self._api.allowed("SelfSubjectAccessReview", permissions.SEE_LEADER)
             self._set_up()
             self._record.began = self._now()
             for kill in scheduled(kills, self._settings.duration):
@@ -363,6 +365,9 @@ class ClusterRun:
 
     def _statuses(self) -> list[Status]:
         """Ask the store nodes as the user, because the writer has rights only in its namespace."""
+        if not self._may_see_leader:
+            self._progress("the leader is unknown: you may not get safeclusters.raftsafe.io")
+            return []
         try:
             with Client(tunnel.connect(self._path, self._as_user), _STATUS_TIMEOUT_SECONDS) as client:
                 answers, _ = merge.split(client.get_each(routes.STATUS))

@@ -145,3 +145,8 @@ def use_kubeconfig(monkeypatch: pytest.MonkeyPatch, api: ApiServer) -> None:
     monkeypatch.setenv("KUBECONFIG", str(api.kubeconfig("kubeconfig", {"token": "admin-token"})))
     for name in ("SAFE_SERVER", "SAFE_NAMESPACE", "SAFE_CONTEXT", "SAFE_AS_SERVICEACCOUNT"):
         monkeypatch.delenv(name, raising=False)
+
+
+def refusals(api: ApiServer) -> list[tuple[str, str, str]]:
+    """Return what was denied, apart from the access review for the one optional permission."""
+    return [each for each in api.cluster.denied if each != ("get", "safeclusters.raftsafe.io", "/")]

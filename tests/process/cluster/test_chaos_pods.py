@@ -18,7 +18,7 @@ from statefulset.cli.run import run
 from statefulset.dev.harness import DevCluster, Options
 
 from ...fakes.apiserver import ApiServer
-from ...fakes.chaos_run import OWN, install, rights, use_kubeconfig
+from ...fakes.chaos_run import OWN, install, refusals, rights, use_kubeconfig
 from ...fakes.cluster import Cluster
 from ...fakes.kubelet import Kubelet, admitted
 from .machine import Machine
@@ -66,6 +66,7 @@ def test_real_nodes_and_sidecars_keep_their_promises(installed: Any, capsys: Any
     assert (code, found["wrong"]) == (0, []), told.err
     assert found["kills"] >= 1 and found["deliveries"] > found["writes_acknowledged"] > 20
     assert found["violations"] == 0 and found["reads"] > 1000
-    assert kubelet.problems == [] and api.cluster.denied == []
+    assert kubelet.problems == [] and refusals(api) == []
+    assert "the leader is unknown: you may not get" in told.err
     assert not [key for key in api.cluster._objects if OWN in (key[2], key[3])], "the namespace is gone"
     assert not json.loads(cluster.safe("list", "--json").out)["secrets"], "and the secrets"

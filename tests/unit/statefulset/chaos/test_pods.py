@@ -24,7 +24,7 @@ from statefulset.cli.commands import chaos
 from statefulset.cli.run import run
 
 from ....fakes.apiserver import ApiServer
-from ....fakes.chaos_run import NODES, OWN, Harm, Machine, Reader, install, rights, use_kubeconfig
+from ....fakes.chaos_run import NODES, OWN, Harm, Machine, Reader, install, refusals, rights, use_kubeconfig
 from ....fakes.cluster import Cluster, Document, Refusal
 from ....fakes.kubelet import Kubelet, admitted
 from ....waiting import until
@@ -40,7 +40,7 @@ class World:
         """No object of the run, no secret of it, no process, and nothing was tried that is not ours to try."""
         found = [each for each in self.api.cluster._objects if OWN in (each[2], each[3])]
         stored = [name for name in ("set", "common", "own-reader-0") if self.store.node.store.get(f"{OWN}/{name}")]
-        assert (found, stored, self.kubelet.problems, self.api.cluster.denied) == ([], [], [], [])
+        assert (found, stored, self.kubelet.problems, refusals(self.api)) == ([], [], [], [])
         until(lambda: self.kubelet.alive() == [], "no process")
         for plural, name, _ in self.api.deleted:
             assert (plural, name) in {("pods", f"raftsafe/{node}") for node in NODES} or OWN in name, name
