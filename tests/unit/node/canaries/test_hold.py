@@ -5,9 +5,18 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
+from node.canaries._holds import Holds
+from node.canaries._seen import Seen
+from node.canaries.health import Listing
+from node.canaries.holders import Holdings
+from node.canaries.report import build_report
+from node.canaries.trial import Trial
 from node.model.answers import blamed_namespace
 from node.model.levels import Level
+from node.rotations.census import Census
+from node.store.rotation import NEXT, PREVIOUS, Rotation
 
 from .cluster import Pod, timestamp
 from .shop import Shop, Workload, cut_off
@@ -265,3 +274,28 @@ def test_an_only_pod_that_cannot_be_kept_does_not_go_first(setup: dict[str, Any]
     team.shop.begin()
     team.shop.until(lambda: team.worker.with_value)
     assert team.web.restarted_at is None
+
+
+@pytest.mark.parametrize(
+    ("step", "expected"), [("", ["shop/Deployment/web"]), (PREVIOUS, ["shop/Deployment/web"]), (NEXT, None)]
+)
+def test_a_rotation_begins_with_the_held_pod_if_it_changes_the_current_value(
+    make_record: Any, step: Any, expected: Any
+) -> None:
+    census = Census(None, "", None)
+    pods = [census._parse_pod(pod.object) for pod in Team().shop.listed]
+    record = replace(make_record(contents="step"), rotation=Rotation(rotated_ms=1, step=step))
+    report = build_report(record, [], held=Holdings(candidates=("shop/default",)))
+    listing = Listing(pods, began=0.0, may_restart=(("shop", True),))
+    seen = Seen(
+        record=record,
+        by_node={"safe-0": report},
+        listing=listing,
+        now=0.0,
+        may_restart=True,
+        replicas={},
+        holds=Holds(can_hold=True),
+    )
+    decided = Trial().next_step(seen)
+    workloads = None if decided is None else [first.workload for first in decided.first_pods]
+    assert workloads == expected
