@@ -76,6 +76,11 @@ def writer_of(metadata: Mapping[str, Any]) -> Writer | None:
     return None
 
 
+def is_deployed_from_git(marks: Mapping[str, Any]) -> bool:
+    """Return whether these labels and annotations name Flux or Argo CD, which can undo a change by themselves."""
+    return bool(_marked_by(marks, _GITOPS_MARKS))
+
+
 def _marked_by(marks: Mapping[str, Any], writers: Mapping[str, str]) -> str:
     return next((writer for key, writer in writers.items() if marks.get(key, "false") != "false"), "")
 

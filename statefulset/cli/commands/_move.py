@@ -11,7 +11,7 @@ import click
 
 from statefulset import DOCS, output
 from statefulset.cli import arguments, options, parsing
-from statefulset.cli.moves import _own_file
+from statefulset.cli.moves import _helm_command, _own_file
 from statefulset.cli.moves._cluster import Cluster
 from statefulset.cli.moves._programs import Helm
 from statefulset.cli.moves._secrets import Copies
@@ -84,14 +84,19 @@ def move(names: tuple[str, ...], back: bool, file: Path, stated: tuple[str, ...]
         has_moved = bool(cluster.moved_secrets(release))
         is_imported = any(secret.stored for secret in secrets)
         own_file = _own_file.choose(requested_file, release, has_moved=has_moved, is_imported=is_imported)
+        other_file = None
         if own_file is not requested_file:
+            with_other_file = helm.with_file
+            if with_other_file and file.exists() and not _helm_command.has_values_file(helm_words, own_file.path):
+                is_in_use = own_file.is_unconfirmed_copy or _helm_command.has_values_file(helm_words, file)
+                other_file = _own_file.OtherFile(file, with_other_file, is_in_use)
             helm = helm_with(own_file)
 
         steps = Move(secrets, helm, own_file, cluster, timeout)
         if back:
             steps.back()
         else:
-            steps.forward(entrypoints)
+            steps.forward(entrypoints, other_file)
 
 
 def _parse_entrypoint(text: str) -> tuple[str, entrypoint.Entrypoint]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import replace
 
 from node.model import kube_paths
@@ -55,11 +56,19 @@ class Cluster:
         not_replaced = {reference.secret for _, reference in leftovers.remaining_references(upgraded)}
         return not_replaced | release.referenced_secrets()
 
-    def architectures(self) -> set[str]:
-        """Return those of the nodes, or none if the user may not list nodes."""
+    def architectures(self, names: Collection[str]) -> set[str]:
+        """Return those of the nodes where pods use these Secrets, or else of all nodes. Empty if that is forbidden."""
         with as_client_errors("the nodes cannot be listed", "repeat this command"):
             try:
-                nodes = self.api.items(kube_paths.Resource("v1", "nodes").everywhere())
-                return {dig(node, "status", "nodeInfo", "architecture") for node in nodes}
+                nodes = list(self.api.items(kube_paths.Resource("v1", "nodes").everywhere()))
+                in_use = {node for name in names for node in self._nodes_that_use(name)}
             except ForbiddenError:
                 return set()
+        hosts = [node for node in nodes if node["metadata"]["name"] in in_use]
+        return {dig(node, "status", "nodeInfo", "architecture") for node in hosts or nodes}
+
+    def _nodes_that_use(self, name: str) -> set[str]:
+        """A scene has only summaries of pods, without their nodes."""
+        users = {each.source.name for each in self.users_of(name) if each.source.kind == "Pod"}
+        pods = self.api.items(kube_paths.PODS.within(name.partition("/")[0]))
+        return {dig(pod, "spec", "nodeName") for pod in pods if pod["metadata"]["name"] in users}

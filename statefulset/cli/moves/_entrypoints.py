@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from node.model import shell
 from statefulset.cli.moves._request import Request, without_namespace
 from statefulset.doctor.moves.prediction import Workload
+from statefulset.doctor.moves.startup import ENTRYPOINT
 from statefulset.injector import entrypoint, pods
 from statefulset.injector.entrypoint import ANY_CONTAINER, Entrypoint
 from statefulset.injector.replacement import environment
@@ -71,6 +72,17 @@ def decide(current_text: str, workloads: Sequence[Workload], request: Request) -
             titles = ", ".join(workload.source.title for workload in workloads)
             problems.append(f"{titles} share their annotations, but not the entrypoint of container {container}")
     return Decision(current.text_with(updates), problems, unknown_images)
+
+
+def differ(wanted: Workload, actual: Workload) -> bool:
+    """Return whether a container has an entrypoint in the first form of a workload, and not that one in the second."""
+    wanted_annotation = _Annotation(wanted.annotations.get(ENTRYPOINT, ""))
+    actual_annotation = _Annotation(actual.annotations.get(ENTRYPOINT, ""))
+    for container in pods.containers(wanted.source.template):
+        needed = wanted_annotation.entrypoint_of(container["name"])
+        if needed and needed != actual_annotation.entrypoint_of(container["name"]):
+            return True
+    return False
 
 
 def as_plain_commands(annotation: str, workloads: Sequence[Workload]) -> str:

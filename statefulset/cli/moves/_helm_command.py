@@ -74,6 +74,10 @@ def without_values_file(words: Sequence[str], path: Path) -> list[str]:
     return [word for position, word in enumerate(words) if position not in dropped]
 
 
+def has_values_file(words: Sequence[str], path: Path) -> bool:
+    return without_values_file(words, path) != list(words)
+
+
 def without_dry_run(words: Sequence[str]) -> list[str]:
     """Helm accepts --hide-secret only in a dry run."""
     return [word for word in words if word.partition("=")[0] not in ("--dry-run", "--hide-secret")]

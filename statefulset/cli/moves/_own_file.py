@@ -5,9 +5,57 @@ The first release takes the requested file, such as raftsafe.yaml. Each other ge
 
 from __future__ import annotations
 
+import glob
+from dataclasses import dataclass
+from pathlib import Path
+
 from statefulset import output
+from statefulset.cli.moves import _entrypoints
 from statefulset.cli.moves._release import Release
 from statefulset.cli.moves._values_file import ValuesFile
+from statefulset.client.errors import conflict
+
+
+@dataclass(frozen=True)
+class OtherFile:
+    """Another release's file. A script written for 0.9.0 deploys it next, whatever we print."""
+
+    path: Path
+    release: Release
+    """Our release, as that script would deploy it."""
+    is_in_use: bool
+    """Whether anything shows that our release is deployed with it."""
+
+    def check(self, planned: Release, own_path: Path) -> None:
+        """Say what that script would do wrong. If the file is in use, raise ClientError, which stops the script."""
+        harm = self._harm(planned)
+        if not harm:
+            return
+        message = f"with {self.path}, {harm}"
+        if self.is_in_use:
+            raise conflict(message, f"give `-f {own_path}` to both `safe move` and `helm upgrade` instead")
+        output.note(f"warning: {message}")
+
+    def _harm(self, planned: Release) -> str:
+        by_key = {each.source.key: each for each in self.release.workloads}
+        for wanted in planned.workloads:
+            actual = by_key.get(wanted.source.key, wanted)
+            moved = wanted.replaced & wanted.referenced
+            lost = moved - actual.replaced
+            if lost:
+                return f"{wanted.source.title} would read the Secret {min(lost)}, and not the store"
+            if moved and _entrypoints.differ(wanted, actual):
+                return f"{wanted.source.title} would not get its own entrypoint"
+        return ""
+
+
+def warn_of_other_releases(path: Path) -> None:
+    """After a move back, this file would return any other release to its Secret, which may be stale."""
+    pattern = f"{glob.escape(path.stem)}.*.*{glob.escape(path.suffix)}"
+    others = sorted(str(each) for each in path.parent.glob(pattern))
+    if others:
+        advice = f"upgrade other releases only with their own files ({output.few(others, 5)})"
+        output.note(f"warning: {path} now returns pods to their Secret; {advice}")
 
 
 def choose(requested: ValuesFile, release: Release, *, has_moved: bool, is_imported: bool) -> ValuesFile:
@@ -33,7 +81,7 @@ def choose(requested: ValuesFile, release: Release, *, has_moved: bool, is_impor
         return requested
 
     separate = ValuesFile(separate_path)
-    if has_moved and requested.is_generated and not separate_path.exists():
+    if has_moved and requested.is_only_for_moves and not separate_path.exists():
         separate.start_from(requested)  # it was deployed with the shared file, and needs the user's edits there
     separate.assign_to(release.full_name)
     if path.exists():

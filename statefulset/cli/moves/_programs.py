@@ -19,6 +19,8 @@ from statefulset.injector.entrypoint import Entrypoint
 
 _VALUES_FROM_STDIN: Final = "-f=-"
 """It is one word, because the plugin helm-secrets takes the word after -f for the name of a file."""
+_USUAL_ARCHITECTURE: Final = "amd64"
+"""Assumed if the user may not list nodes. It is crane's default too."""
 _NEEDED_VERSIONS: Final = {
     "--take-ownership": "3.17",
     "--reset-then-reuse-values": "3.14",
@@ -41,7 +43,7 @@ class Helm:
             self._words = _helm_command.with_context(self._words, context)
 
     @functools.cached_property
-    def _with_file(self) -> Release | None:
+    def with_file(self) -> Release | None:
         return self.render({})
 
     @functools.cached_property
@@ -51,9 +53,9 @@ class Helm:
     def identify(self) -> Release:
         """Render the release before its file is known. This one may be another release's, and make the chart fail."""
         if _helm_command.has_values_option(self._words):
-            release = self._with_file or self._without_file
+            release = self.with_file or self._without_file
         else:  # Helm reuses the deployed values only if it gets no others
-            release = self._without_file or self._with_file
+            release = self._without_file or self.with_file
         if release is None:
             raise self.failure()
         return release
@@ -63,9 +65,9 @@ class Helm:
         if self._would_drop_values():
             hint = "add your values files to the command, or --reset-then-reuse-values"
             raise usage(f"with only -f {self._file.path}, Helm would drop the release's other values", hint)
-        if self._with_file is None:
+        if self.with_file is None:
             raise self.failure()
-        return self._with_file
+        return self.with_file
 
     def render(self, additions: Values) -> Release | None:
         """Render the release as if the file had these additions. Return None if Helm fails."""
@@ -150,10 +152,12 @@ class Images:
         if len(candidates) > 1:
             groups = sorted("/".join(sorted(each)) for each in architectures.values())
             difference = f"differs between {' and '.join(groups)}"
-            of_nodes = self._node_architectures()
+            of_nodes = self._node_architectures() or {_USUAL_ARCHITECTURE}
             candidates = [each for each in candidates if architectures[each] & of_nodes]
             if len(candidates) != 1:
                 self.failures[image].append(f"it {difference}")
                 return
-            output.note(f"warning: the entrypoint of {image} {difference}; that for the cluster's nodes is used")
+            chosen = "/".join(sorted(architectures[candidates[0]]))
+            advice = f"keep the pods on {chosen}, or state another with --entrypoint"
+            output.note(f"warning: the entrypoint of {image} {difference}; {advice}")
         self.entrypoints[image] = candidates[0]

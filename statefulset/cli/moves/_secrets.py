@@ -23,7 +23,7 @@ from statefulset.doctor.moves import references
 from statefulset.installation import APPLIED
 from statefulset.kube import ownership
 from statefulset.kube.errors import ForbiddenError
-from statefulset.kube.secret_writers import Writer, writer_of
+from statefulset.kube.secret_writers import Writer, is_deployed_from_git, writer_of
 
 if TYPE_CHECKING:
     from statefulset.kube.api import Api
@@ -33,6 +33,10 @@ _HELM_MANAGER: Final = "helm"
 _HELM_WITHOUT_RELEASE: Final = Writer("Helm", is_controller=False)
 """What the labels show on any Secret that a chart has once rendered."""
 _POLICY: Final = "helm.sh/resource-policy"
+_IGNORED_BY_FLUX: Final = {
+    "kustomize.toolkit.fluxcd.io/reconcile": ("disabled",),
+    "kustomize.toolkit.fluxcd.io/ssa": ("ignore", "ifnotpresent"),
+}
 _RIGHTS: Final = "this needs permission to get, create and patch that Secret, which must not be immutable"
 
 
@@ -148,7 +152,7 @@ class Copies:
         if not writer:
             return
         stale_keys = self._stale_keys(values)
-        if stale_keys:
+        if stale_keys and not self._writer_may_have_stopped(release):
             what = f"{writer} writes the Secret {self.name}, and would restore the old {output.few(stale_keys, 5)}"
             hint = (
                 f"nothing was written; first give its source the values of `safe get {self.name} --reveal`, and repeat "
@@ -156,6 +160,20 @@ class Copies:
             )
             raise conflict(what, hint)
         output.note(f"warning: {writer} writes the Secret {self.name}, so its source must have the current values too")
+
+    def _writer_may_have_stopped(self, release: Release) -> bool:
+        """A tool's marks stay on a Secret that it has given up, so they alone are no reason to refuse."""
+        metadata = self.live.get("metadata", {})
+        writer = writer_of(metadata)
+        in_chart = any(references.written_by(each) == self.name for each in release.objects)
+        if writer is None or writer.is_controller or in_chart:
+            return False
+        marks = {**(metadata.get("labels") or {}), **ownership.annotations_of(self.live)}
+        if any(marks.get(key, "").lower() in values for key, values in _IGNORED_BY_FLUX.items()):
+            return True
+        if ownership.RELEASE in marks and not _belongs_to(release, self.live):
+            return marks.get(_POLICY) == "keep"  # as after that release's own move
+        return not is_deployed_from_git(marks)  # any other tool writes only when somebody runs it
 
     def _stale_keys(self, values: Mapping[str, bytes]) -> list[str]:
         live_values = self._live_values()

@@ -11,6 +11,7 @@ from node.model import shell
 from statefulset import DOCS, output
 from statefulset.cli.moves import _deletion, _plan
 from statefulset.cli.moves._cluster import Cluster
+from statefulset.cli.moves._own_file import OtherFile, warn_of_other_releases
 from statefulset.cli.moves._plan import Plan
 from statefulset.cli.moves._programs import Helm, Images
 from statefulset.cli.moves._release import Release
@@ -45,12 +46,12 @@ class Move:
     def names(self) -> list[str]:
         return [secret.name for secret in self.secrets]
 
-    def forward(self, stated: Mapping[str, Entrypoint]) -> None:
+    def forward(self, stated: Mapping[str, Entrypoint], other_file: OtherFile | None = None) -> None:
         """Prepare the move to the store, and say what is left to do."""
         release = self._render_release()
         for secret in self.secrets:
             secret.check_import(has_moved=self._any_release_has_moved(secret.name, release))
-        images = Images(self.cluster.architectures)
+        images = Images(lambda: self.cluster.architectures(self.names))
         plan = self._plan_forward(release, images, stated)
         self._check_admission(plan.result, images)
         is_deployed = self.cluster.moved_secrets(release).issuperset(self.names)
@@ -63,6 +64,8 @@ class Move:
         self._write_values_file(plan)
 
         upgraded = self._check_upgrade(plan.result, images)
+        if other_file:
+            other_file.check(plan.result, self.file.path)
         for name in self.names:
             writes = "still writes" if plan.result.secret(name) else "does not write"
             output.say(f"the chart {writes} the Secret {name}")
@@ -89,6 +92,7 @@ class Move:
         self._write_values_file(plan)
 
         _note_leftovers(result, self.names)
+        warn_of_other_releases(self.file.path)
         output.say(f"next: {self.helm.next_step(result)}")
 
     def _render_release(self) -> Release:
@@ -203,7 +207,14 @@ class Move:
         if self.file.is_up_to_date(additions):
             output.say(f"{self.file.path} is up to date")
             return
-        self.file.write(additions)
+        try:
+            self.file.write(additions)
+        except ClientError:
+            if not self.file.has_values(additions):
+                raise
+            # Only the comment is missing, which must not fail a run in a read-only checkout.
+            output.note(f"warning: {self.file.path} is up to date, but the name of its release cannot be added")
+            return
         output.say(f"wrote {self.file.path}: {_plan.describe_settings(plan.blocks)}")
 
 

@@ -15,8 +15,10 @@ import yaml
 from statefulset import structure
 from statefulset.cli.input import files
 from statefulset.client.errors import usage
+from statefulset.injector.annotations import PREFIX
 
 _HEADER: Final = "# Written by `safe move`, which keeps your edits. Give it to every `helm upgrade`, as the last -f.\n"
+_COPIED: Final = "# Copied from a shared file. Delete this line once each upgrade of the release uses this copy."
 _INVALID: Final = (yaml.YAMLError, ValueError, structure.TooComplexError)
 _OWNER: Final = re.compile(r"^[ \t]*# Release: ([a-z0-9-]+/[a-z0-9.-]+)(?=\s|$)", re.MULTILINE)
 
@@ -63,6 +65,16 @@ class ValuesFile:
         """Whether an earlier run has created it."""
         return _HEADER.strip() in self._saved_text
 
+    @property
+    def is_only_for_moves(self) -> bool:
+        """Unlike the user's general values, such a file can be copied. A formatter may have removed its header."""
+        return self.is_generated or all(str(path[-1]).startswith(PREFIX) for path in leaves(self.values))
+
+    @property
+    def is_unconfirmed_copy(self) -> bool:
+        """Whether its release may still be deployed with the file that it was copied from."""
+        return _COPIED in self._text
+
     def assign_to(self, release: str) -> None:
         """Name this release in the next write. That takes a comment, because a chart's schema can forbid other keys."""
         line = f"# Release: {release}"
@@ -73,7 +85,7 @@ class ValuesFile:
 
     def start_from(self, other: ValuesFile) -> None:
         """Take over another file's content and permissions, for the next write."""
-        self._text = other._text
+        self._text = f"{_COPIED}\n{other._text}"
         self._mode = other._mode
         self.values = other.values
 
@@ -86,6 +98,10 @@ class ValuesFile:
 
     def is_up_to_date(self, additions: Values) -> bool:
         return self._edited(additions) == self._saved_text
+
+    def has_values(self, additions: Values) -> bool:
+        """Like is_up_to_date(), but comments do not count."""
+        return bool(self._saved_text) and _merged(self.values, additions) == self.values
 
     def write(self, additions: Values) -> bool:
         """Replace the file atomically, and return whether it has changed."""

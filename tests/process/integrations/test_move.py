@@ -259,6 +259,7 @@ def test_an_editor_who_may_not_reveal_moves_a_release_but_not_back(plane, tmp_pa
     assert "(forbidden)" in release.changes_nothing("--back", 1)
 
 
+@pytest.mark.nightly
 def test_moving_one_release_back_leaves_another_of_the_same_folder_on_the_store(plane, tmp_path):
     staging = Release(plane, tmp_path / "staging").moved()
     production = Release(plane, tmp_path / "production")
@@ -298,6 +299,7 @@ def test_a_secret_that_the_chart_looks_up_stays_and_helm_says_why(plane, tmp_pat
     assert "give the old password, and not [...]" in release.move(code=2)
 
 
+@pytest.mark.nightly
 def test_moving_back_waits_until_the_secrets_writer_has_the_current_value(plane, tmp_path):
     release = Release(plane, tmp_path)
     release.set_values(existingSecret="db")
@@ -306,6 +308,11 @@ def test_moving_back_waits_until_the_secrets_writer_has_the_current_value(plane,
     patch = json.dumps({"stringData": {"password": NEW_PASSWORD}})
     release.run(f"kubectl patch secret db -p '{patch}'")
     assert "warning: Flux writes the Secret" in release.move("--back")
+
+    release.run(f"printf third | safe patch {release.name} --field password")
+    release.run("kubectl annotate secret db kustomize.toolkit.fluxcd.io/reconcile=disabled")
+    release.move("--back")
+    assert release.password() == "third"
 
 
 def test_a_chart_that_quotes_by_hand_moves_with_the_suggested_lines(plane, tmp_path):
@@ -330,3 +337,22 @@ def test_an_unlisted_subchart_moves_unless_an_option_replaces_its_setting(plane,
     release.move()
     release.deploy()
     assert release.annotations()["raftsafe.io/replace-secrets"] == "db"
+
+
+@pytest.mark.nightly
+def test_in_a_mixed_cluster_the_nodes_of_the_pods_choose_the_entrypoint(plane, tmp_path):
+    release = Release(plane, tmp_path)
+    images = []
+    for name in ("amd64", "arm64"):
+        node = {"metadata": {"name": name}, "status": {"nodeInfo": {"architecture": name}}}
+        plane.http.post("/api/v1/nodes", json=node).raise_for_status()
+        images.append({"digest": name, "platform": {"os": "linux", "architecture": name}})
+    index = json.dumps({"manifests": images})
+    (release.bin / "crane").write_text(f"#!/bin/sh\n[ $1 = manifest ] && echo '{index}' && exit\n{CRANE}")
+    assert "differs between amd64 and arm64" in release.move(code=2)
+
+    spec = release.get("deployments/web", "apis/apps/v1")["spec"]["template"]["spec"]
+    pod = {"metadata": {"name": "web"}, "spec": spec | {"nodeName": "arm64"}}
+    plane.http.post(f"/api/v1/namespaces/{release.namespace}/pods", json=pod).raise_for_status()
+    assert "keep the pods on arm64" in release.move()
+    assert "/web:1@arm64" in release.file.read_text()

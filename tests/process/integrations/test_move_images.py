@@ -91,9 +91,14 @@ def test_any_architecture_is_read_and_other_systems_are_ignored(registry, archit
 def test_the_nodes_decide_between_entrypoints_that_differ(registry):
     name = registry.index(registry.image("amd64", "/other"), registry.image("arm64"))
     assert Images(lambda: {"arm64"}).read(name) == SERVE
-    for images in (Images(), Images(lambda: {"amd64", "arm64"})):
-        assert images.read(name) is None
-        assert images.failures[name] == ["it differs between amd64 and arm64"]
+    images = Images(lambda: {"amd64", "arm64"})
+    assert images.read(name) is None
+    assert images.failures[name] == ["it differs between amd64 and arm64"]
+
+
+def test_a_user_who_may_not_list_nodes_gets_amd64_and_a_warning(registry, capsys):
+    assert Images().read(registry.index(registry.image("arm64", "/other"), registry.image("amd64"))) == SERVE
+    assert "keep the pods on amd64" in capsys.readouterr().err
 
 
 def test_a_mirror_may_lack_some_architectures_but_not_all(registry):

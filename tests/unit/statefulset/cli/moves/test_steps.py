@@ -14,6 +14,8 @@ from ..in_cluster import api, safe
 __all__ = ["api", "safe"]
 pytestmark = pytest.mark.slow
 
+MOVED = {"raftsafe.io/inject": "true", "raftsafe.io/replace-secrets": "db"}
+FLUX = {"kustomize.toolkit.fluxcd.io/name": "apps"}
 HELM = """
 import json, sys, yaml
 values = yaml.safe_load(sys.stdin) or {}
@@ -83,3 +85,71 @@ def test_moving_back_stops_while_pods_may_have_another_value(move, api, safe, tm
     before, result = api.cluster.read("", "secrets", "shop", "db"), move("--back")
     assert result.code == 1 and error in result.error
     assert (api.cluster.read("", "secrets", "shop", "db"), file.read_text()) == (before, text)
+
+
+def deploy(api, safe):
+    """Make the release one that has moved, and whose Secret is stale."""
+    container = {"name": "app", "image": "web", "command": ["/web"], "envFrom": [{"secretRef": {"name": "db"}}]}
+    template = {"metadata": {"annotations": MOVED}, "spec": {"containers": [container]}}
+    web = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"namespace": "shop", "name": "web"}}
+    placed(api.cluster, web | {"spec": {"template": template}})
+    assert safe("put", "shop/db", "--field", "password", "--for", "shop/default", stdin=b"newer").code == 0
+
+
+def test_a_script_that_shares_a_file_runs_until_that_would_take_it_off_the_store(move, api, safe, tmp_path):
+    deploy(api, safe)
+    shared = tmp_path / "raftsafe.yaml"
+    shared.write_text(f"# Release: staging/web\npodAnnotations: {MOVED}")
+    assert move().code == 0
+
+    shared.write_text(shared.read_text().replace("true", "false"))  # staging moves back
+    result = move()
+    assert result.code == 1
+    assert "would read the Secret shop/db" in result.error
+    assert move("-f", str(tmp_path / "raftsafe.shop.web.yaml")).code == 0
+
+
+def test_a_new_release_is_only_warned_of_the_file_of_another(move, tmp_path):
+    (tmp_path / "raftsafe.yaml").write_text("# Release: staging/web\n")
+    result = move()
+    assert result.code == 0
+    assert "would read the Secret shop/db" in result.error
+
+
+def test_moving_back_names_the_files_of_other_releases(move, api, safe, tmp_path):
+    deploy(api, safe)
+    (tmp_path / "raftsafe.yaml").write_text(f"podAnnotations: {MOVED}")
+    (tmp_path / "raftsafe.production.web.yaml").touch()
+    assert safe("patch", "shop/db", "--field", "password", stdin=b"hunter2").code == 0  # the Secret needs no write
+    assert "raftsafe.production.web.yaml" in move("--back").error
+
+
+def test_a_file_that_lacks_only_its_releases_name_need_not_be_writable(move, api, safe, tmp_path):
+    deploy(api, safe)
+    (tmp_path / ".raftsafe.yaml.part").mkdir()  # permissions would not stop root
+    assert move().code == 2
+    (tmp_path / "raftsafe.yaml").write_text(f"podAnnotations: {MOVED}")
+    assert move().code == 0
+
+
+@pytest.mark.parametrize(
+    ("marks", "is_refused"),
+    [
+        (FLUX, True),
+        (FLUX | {"kustomize.toolkit.fluxcd.io/ssa": "IfNotPresent"}, False),
+        ({"meta.helm.sh/release-name": "db"}, True),
+        ({"meta.helm.sh/release-name": "db", "helm.sh/resource-policy": "keep"}, False),
+        ({"app.kubernetes.io/managed-by": "db-operator"}, True),
+        ({"app.kubernetes.io/managed-by": "kustomize"}, False),
+    ],
+)
+def test_moving_back_only_warns_of_a_writer_that_may_have_stopped(move, api, safe, tmp_path, marks, is_refused):
+    deploy(api, safe)
+    (tmp_path / "raftsafe.yaml").write_text(f"podAnnotations: {MOVED}")
+    secret = api.cluster.read("", "secrets", "shop", "db")
+    api.cluster.delete(("", "secrets", "shop", "db"))
+    placed(api.cluster, secret | {"metadata": {"namespace": "shop", "name": "db", "annotations": marks}})
+    result = move("--back")
+    assert "writes the Secret" in result.error
+    # The write needs server-side apply, so tests/process checks it.
+    assert ("nothing was written" in result.error) == is_refused
