@@ -17,6 +17,7 @@ from statefulset.client.merge import Rollout, full_name
 
 UNDATED_LIST_SECONDS: Final = 5.0
 """How long a store that gives no age for its list of pods gets to notice that one is gone."""
+_SHORT_KINDS: Final = {"deployment": "deploy", "statefulset": "sts", "daemonset": "ds", "replicaset": "rs", "pod": "po"}
 
 
 @dataclass(frozen=True)
@@ -85,10 +86,12 @@ def is_hidden(name: str) -> bool:
 
 
 def _is_named(workload: str, option: str) -> bool:
-    """Return whether a value of --workload names this workload. As for kubectl, a kind may be in lowercase."""
+    """Return whether a value of --workload names this workload. A kind may be spelled as for kubectl."""
     namespace, _, kind_and_name = workload.lower().partition("/")
-    name = kind_and_name.partition("/")[2]
-    return option.lower() in (name, kind_and_name, f"{namespace}/{name}", workload.lower())
+    kind, _, name = kind_and_name.partition("/")
+    prefixes = (namespace, f"{namespace}/{kind}", kind, f"{kind}s", f"{kind}.apps", _SHORT_KINDS.get(kind, kind))
+    spellings = [name, *(f"{prefix}/{name}" for prefix in prefixes)]
+    return option.lower() in spellings
 
 
 class Results:

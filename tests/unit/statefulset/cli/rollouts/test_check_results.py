@@ -57,7 +57,9 @@ def test_failure_does_not_wait_for_other_workloads_and_begins_with_its_pod():
     assert blamed_namespace(failure.why) == "shop"
 
 
-@pytest.mark.parametrize("option", ["web", "statefulset/web", "shop/web", "shop/StatefulSet/web"])
+@pytest.mark.parametrize(
+    "option", ["web", "statefulset/web", "sts/web", "statefulset.apps/web", "shop/web", "shop/StatefulSet/web"]
+)
 @pytest.mark.parametrize("rollout", [paused(WORKER, WEB), paused(WEB, NO_WORKER, complete=False)])
 def test_only_the_named_workload_is_checked_and_the_other_is_named(option, rollout):
     results = Results([option])
