@@ -17,6 +17,7 @@ from node.model.answers import Canary, Secret
 from node.model.answers_changes import Written
 from statefulset import output
 from statefulset.cli import effects
+from statefulset.cli.rollouts import _declared
 from statefulset.cli.rollouts._canary_story import describe_undo
 from statefulset.cli.rollouts._check_results import FailedCheck, Passed, is_hidden
 from statefulset.client import canaries
@@ -49,7 +50,9 @@ def why_not_needed(client: Client, secret: Secret, if_version: int | None) -> st
     name = secret.name
     version = secret.version
     canary = secret.canary
-    refuse_if_undone(canary, version)
+    is_reverted = _is_reverted(client, secret)
+    if not is_reverted:
+        refuse_if_undone(canary, version)
     if secret.deleted:
         raise ClientError(f"{name} is deleted", code="deleted", exit_code=REFUSED, hint="undelete it, or put a value")
     if if_version not in (None, version):
@@ -58,6 +61,8 @@ def why_not_needed(client: Client, secret: Secret, if_version: int | None) -> st
         )
     if canary is None:
         return f"version {version} of {name} {_why_no_canary(client, secret)}"
+    if is_reverted:
+        return f"the SafeSecret {name} was reverted after {canaries.describe_canary(canary)}"
     if canary.is_rotation:
         return f"version {version} of {name} is a step of a rotation, which does not pause"
     if not canary.pause:
@@ -66,6 +71,14 @@ def why_not_needed(client: Client, secret: Secret, if_version: int | None) -> st
     if not canary.is_paused:
         return f"version {version} of {name} was already resumed"
     return ""
+
+
+def _is_reverted(client: Client, secret: Secret) -> bool:
+    """Return whether the canary is undone, and a SafeSecret declares the restored values again."""
+    if secret.canary is None or secret.canary.state != "undone":
+        return False
+    reverted = _declared.reverted_canary(client, secret.name)
+    return reverted is not None and reverted.version == secret.canary.version
 
 
 def _why_no_canary(client: Client, secret: Secret) -> str:

@@ -118,12 +118,13 @@ def test_status_without_wait_only_warns(safe, api):
 
 
 @pytest.mark.parametrize(("applied_in", "version", "code"), [(0, 3, 0), (-60, 3, 1), (0, 2, 1)])
-def test_undo_fails_a_pipeline_until_the_safesecret_is_reverted(safe, api, applied_in, version, code):
+@each_command
+def test_undo_fails_a_pipeline_until_the_safesecret_is_reverted(safe, api, command, applied_in, version, code):
     safe("put", "shop/db", stdin=b"1")
     safe("put", "shop/db", "--canary", stdin=b"2")
     safe("rollout", "undo", "shop/db")
     deploy(api, "new", applied_in)
     api.cluster.patch(KEY, {"status": reconcile.applied_status(api.cluster.read(*KEY), version, NOW)}, "status")
-    done = rollout(safe, ("status", "--wait"))
+    done = rollout(safe, command)
     assert done.code == code
     assert "the canary of version 2 was undone" in done.text + done.error
