@@ -103,6 +103,7 @@ def canary(record: Record) -> answers.Canary | None:
         last=stored.last,
         pause=stored.pause if stored.pause and not stored.undone else UNSET,
         is_rotation=True if stored.contents == "step" else UNSET,
+        before_expires_ms=stored.attributes.end_ms if stored.attributes.end_ms and not stored.undone else UNSET,
     )
 
 

@@ -94,6 +94,7 @@ class Canary(Answer, frozen=True, kw_only=True):
         | UnsetType
     ) = UNSET
     is_rotation: Annotated[bool, doc("It tries a step of a rotation, and no user's write.")] | UnsetType = UNSET
+    before_expires_ms: Annotated[Time, doc("When the pods outside the canary lose `before`.")] | UnsetType = UNSET
 
     @property
     def is_paused(self) -> bool:

@@ -153,19 +153,31 @@ def about_window(write: Write, answer: Answer, now_ms: int) -> Iterator[Note]:
 
 def about_expiry_in_pause(write: Write, answer: Answer, now_ms: int) -> Iterator[Note]:
     """Warn if the value that the other pods keep during a pause expires, because a pause has no time limit."""
-    stored = write.stored
-    if stored is None or stored.deleted or not stored.expires_ms:
+    end_ms = _end_outside_canary(write.stored)
+    if not end_ms:
         return
     if not write.request.pause or not write.changes_values(answer) or answer.undone:
         return
-    if isinstance(answer, Written) and answer.nothing_to_try:
+    if answer.nothing_to_try:
         return
-    end = output.when(stored.end_ms)
-    if stored.has_expired(now_ms):
+    end = output.when(end_ms)
+    if end_ms <= now_ms:
         text = f"the previous value of {write.name} expired at {end}, so the pods outside the pause have none"
     else:
         text = f"the previous value of {write.name} expires at {end}, and the pods outside the pause then lose it"
     yield Note(NOT_DELIVERED, f"{text}; do not leave the canary paused")
+
+
+def _end_outside_canary(stored: Secret | None) -> int | None:
+    """Return when the value that most pods have expires. During a canary, that is not the newest version."""
+    if stored is None or stored.deleted:
+        return None
+    canary = stored.canary
+    if canary is None or canary.state != "running":
+        return stored.end_ms
+    if canary.absent:
+        return None
+    return canary.before_expires_ms or None
 
 
 def about_later_start(answer: Answer, change: Attributes, now_ms: int, *, canary: bool) -> Iterator[Note]:
