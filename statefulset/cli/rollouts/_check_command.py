@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import signal
 import subprocess
@@ -10,6 +9,7 @@ import time
 from typing import Final
 
 from statefulset import signals
+from statefulset.cli.rollouts import _check_process
 from statefulset.client.errors import UNAVAILABLE, USAGE, ClientError, usage
 
 STAYS_PAUSED: Final = "the canary stays paused"
@@ -18,9 +18,6 @@ _NOT_STARTED: Final = (126, 127)
 """The shell's exit codes for a program that it cannot run, or cannot find. A check that cannot tell uses them too."""
 _INTERRUPTED: Final = tuple(128 + number for number in (*signals.STOPPING, signal.SIGQUIT, signal.SIGKILL))
 """The shell's exit codes for a program that somebody has stopped."""
-_STANDARD_ERROR: Final = 2
-"""The command prints there, because standard output is kept for the result, which may be JSON."""
-_CLEANUP_SECONDS: Final = 5.0
 
 
 def require_command(command: str) -> None:
@@ -42,7 +39,7 @@ def run_for_pod(command: str, pod: str, deadline: float | None) -> int:
     environment = os.environ | {"POD_NAMESPACE": namespace, "POD_NAME": name}
     seconds = None if deadline is None else deadline - time.monotonic()
     try:
-        code = _call(command, environment, seconds)
+        code = _check_process.call([_SHELL, "-c", "--", command], environment, seconds)
     except subprocess.TimeoutExpired:
         message = f"the check of {pod} did not end within --timeout"
         hint = f"{STAYS_PAUSED}; run this command again, or undo the value"
@@ -56,29 +53,3 @@ def run_for_pod(command: str, pod: str, deadline: float | None) -> int:
         hint = f"{STAYS_PAUSED}; run this command again"
         raise ClientError("the check was interrupted", code="unavailable", exit_code=UNAVAILABLE, hint=hint)
     return code
-
-
-def _call(command: str, environment: dict[str, str], seconds: float | None) -> int:
-    """Return the command's exit code, or raise TimeoutExpired. Nothing that it has started outlasts it."""
-    arguments = [_SHELL, "-c", "--", command]
-    with subprocess.Popen(
-        arguments, env=environment, stdin=subprocess.DEVNULL, stdout=_STANDARD_ERROR, process_group=0
-    ) as shell:
-        try:
-            return shell.wait(seconds)
-        finally:
-            # A forgotten port-forward would also lead the next check to this pod.
-            _end_group(shell)
-
-
-def _end_group(shell: subprocess.Popen[bytes]) -> None:
-    """Terminate the shell's process group, and kill what remains of it after the time to clean up."""
-    kill_at = time.monotonic() + _CLEANUP_SECONDS
-    # Either error means that no process is left which can be signaled.
-    with contextlib.suppress(ProcessLookupError, PermissionError):
-        os.killpg(shell.pid, signal.SIGTERM)
-        while time.monotonic() < kill_at:
-            time.sleep(0.05)
-            shell.poll()  # the shell counts as a member until its exit code is collected
-            os.killpg(shell.pid, 0)
-        os.killpg(shell.pid, signal.SIGKILL)

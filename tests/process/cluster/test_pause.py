@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import pty
 import shlex
 import signal
 import subprocess
@@ -315,3 +316,31 @@ def test_put_warns_if_the_previous_value_can_expire_during_the_pause(shop: Shop)
     assert "the previous value" not in shop.put().err
     shop.safe("put", NAME, "--expires", "1h", stdin=OLD)
     assert f"warning: the previous value of {NAME} expires at" in shop.put().err
+
+
+@pytest.mark.parametrize(("settled", "on_trial", "warns"), [("1h", "never", True), ("never", "1h", False)])
+def test_second_put_warns_by_the_expiry_outside_the_pause(shop: Shop, settled: str, on_trial: str, warns: bool) -> None:
+    assert shop.safe("put", NAME, "--expires", settled, stdin=OLD).code == 0
+    assert shop.safe("put", NAME, "--canary", "--pause", "--expires", on_trial, stdin=NEW).code == 0
+    assert (f"the previous value of {NAME} expires at" in shop.put(b"corrected").err) == warns
+
+
+@pytest.mark.parametrize(("typed", "code"), [(b"yes\n", 0), (b"\x03", 130)], ids=["answer", "Ctrl-C"])
+def test_check_can_prompt_at_a_terminal(shop: Shop, typed: bytes, code: int, tmp_path: Path) -> None:
+    shop.put()
+    background = "exec 9> lock; flock 9; trap '' HUP; sleep 300 &"
+    command = f"{background} trap 'exit 1' INT; touch started; read answer < /dev/tty; test $answer = yes"
+    resume = [*programs.command("safe"), "rollout", "resume", NAME, "--check", command, "--timeout", str(PATIENCE)]
+    arguments = ["setsid", "--ctty", "env", "--default-signal", *resume]
+    environment = programs.clean(os.environ) | shop.cluster.client_env()
+    keyboard, terminal = pty.openpty()
+    with subprocess.Popen(arguments, env=environment, cwd=tmp_path, stdin=terminal) as safe:
+        assert poll((tmp_path / "started").exists)
+        os.write(keyboard, typed)
+    os.close(keyboard)
+    os.close(terminal)
+    assert safe.returncode == code
+    with (tmp_path / "lock").open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)  # this raises while `sleep` has the lock
+    if code:
+        shop.assert_paused()
