@@ -18,6 +18,8 @@ from node.model.basic import SUBDOMAIN
 
 NO_NAME: Final = "-"
 """A valid part of a path, which no namespace, pod or workload can have as its name."""
+GROUPS: Final = "/apis"
+"""The path that lists the API groups."""
 _MAX_PART: Final = 1024
 _OBJECT_NAME: Final = re.compile(SUBDOMAIN)
 _LABEL_WORD: Final = "[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?"
@@ -61,7 +63,7 @@ class Resource(NamedTuple):
 def root(api_version: str) -> str:
     """Return the path under which an API group serves its resources."""
     group, slash, version = api_version.partition("/")
-    return below("/apis", group, version) if slash else below("/api", api_version)
+    return below(GROUPS, group, version) if slash else below("/api", api_version)
 
 
 def below(path: str, *parts: str) -> str:

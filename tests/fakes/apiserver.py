@@ -58,6 +58,10 @@ class ApiServer:
         self.ports: dict[tuple[str, int], int] = {}
         self.forwarded: list[tuple[str, str]] = []
         self.away = False
+        self.custom_kinds: dict[str, list[Document]] = {}
+        """The entries that discovery has for each API version."""
+        self.broken_paths: set[str] = set()
+        """These are answered with 503."""
         self.silent: set[str] = set()
         self.hang = threading.Event()
         self.run: Callable[[str, list[str]], bytes] | None = None
@@ -133,8 +137,9 @@ class ApiServer:
             raise Refusal(401)
         parts = urlsplit(target)
         query = dict(parse_qsl(parts.query))
-        if parts.path in OF_ITSELF:
-            return OF_ITSELF[parts.path]
+        description = self._describe(parts.path)
+        if description:
+            return description
         group, namespace, plural, name, part = parse_path(parts.path)
         verb = VERBS[method]
         if verb == "get" and not name:
@@ -160,6 +165,18 @@ class ApiServer:
         return self._object(
             verb, (group, plural, namespace, name), part, query, content, _signed(account, plural, body)
         )
+
+    def _describe(self, path: str) -> Document | None:
+        """Answer for a path that is not an object's, which every user may read."""
+        if path in self.broken_paths:
+            raise Refusal(503)
+        if path == "/apis":
+            groups: dict[str, list[Document]] = {}
+            for version in self.custom_kinds:
+                groups.setdefault(version.partition("/")[0], []).append({"groupVersion": version})
+            return {"groups": [{"name": name, "versions": versions} for name, versions in groups.items()]}
+        resources = self.custom_kinds.get(path.removeprefix("/apis/"))
+        return {"resources": resources} if resources else OF_ITSELF.get(path)
 
     def _object(self, verb: str, key: Key, part: str, query: dict[str, str], content: str, body: bytes) -> Any:
         group, plural, namespace, _ = key
@@ -248,7 +265,7 @@ def parse_path(path: str) -> tuple[str, str, str, str, str]:
     parts = path.strip("/").split("/")
     group, rest = ("", parts[2:]) if parts[0] == "api" else (parts[1], parts[3:])
     namespace = ""
-    if not rest:  # there is no discovery
+    if not rest:  # discovery has only the custom kinds
         raise Refusal(404)
     if rest[0] == "namespaces" and len(rest) > 2:
         namespace, rest = rest[1], rest[2:]

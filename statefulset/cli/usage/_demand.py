@@ -7,9 +7,10 @@ it names even if the grant or `raftsafe.io/inject` is missing.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
+from node.model import kube_paths
 from node.model import pods as specs
 from node.model._documents import Document
 from node.model._pod import decode
@@ -40,12 +41,21 @@ class Demand:
         return any(grant.partition("/")[0] in self._taking_namespaces for grant in secret.grants)
 
     def add(self, resource: Document) -> None:
-        """Add a pod, or an object of any kind that has pod templates."""
+        """Add a pod, or one of Kubernetes' own workloads."""
         namespace = resource["metadata"]["namespace"]
         for template in _templates(resource):
-            self._add_template(template, namespace)
+            self._add_template(template, namespace, default_account="default")
 
-    def _add_template(self, template: Document, namespace: str) -> None:
+    def add_custom(self, resource: Document, namespaces: Collection[str]) -> None:
+        """Add a custom resource, whose pods run in one of these namespaces.
+
+        Its operator may choose their service account, and may copy the resource's own annotations to them.
+        """
+        for template in _templates(resource, is_custom=True):
+            for namespace in namespaces:
+                self._add_template(template, namespace, default_account="")
+
+    def _add_template(self, template: Document, namespace: str, *, default_account: str) -> None:
         pod = decode(template)
         sidecars = specs.environments(pod, self._store)
         named, is_limited = _from_annotations(template, pod.metadata.annotations, namespace)
@@ -58,29 +68,47 @@ class Demand:
         else:
             inject = (pod.metadata.labels | pod.metadata.annotations).get(INJECT, "false")
             takes_all = inject != "false" and not is_limited
-        if takes_all and pod.spec.containers:
-            account = template["spec"].get("serviceAccountName") or template["spec"].get("serviceAccount") or "default"
+        spec = template["spec"]
+        account = spec.get("serviceAccountName") or spec.get("serviceAccount") or default_account
+        # In a custom resource, the account can be a placeholder, such as {{inputs.account}}.
+        if takes_all and kube_paths.is_object_name(str(account)):
             self._taken_grants |= {f"{namespace}/{account}", f"{namespace}/*", f"*/{account}", "*/*"}
         elif takes_all:
             self._taking_namespaces |= {namespace, "*"}
 
 
-def _templates(resource: Document) -> Iterator[Document]:
-    """Yield each pod template, at any depth. Some custom resources have only their pods' metadata."""
-    if _is_template(resource):
-        yield resource
-        return
-    remaining: list[Any] = [resource.get("spec")]
+def _templates(resource: Document, *, is_custom: bool = False) -> Iterator[Document]:
+    """Yield each pod template, at any depth."""
+    remaining: list[Any] = [{key: part for key, part in resource.items() if key != "status"}]
     while remaining:
         part = remaining.pop()
         if isinstance(part, list):
             remaining += part
         elif isinstance(part, dict) and _is_template(part):
             yield part
+            if is_custom:  # a Prometheus has `podMetadata` beside its `containers`
+                remaining.append(part["spec"])
         elif isinstance(part, dict):
-            if "annotations" in part or "labels" in part:
-                yield {"metadata": part, "spec": {"containers": []}}
+            if is_custom:
+                yield from _bare_metadata(part)
             remaining += part.values()
+
+
+def _bare_metadata(part: Document) -> Iterator[Document]:
+    """Yield a template for the metadata that a custom resource has without a pod spec, as in `podAnnotations`."""
+    labels: dict[str, Any] = {}
+    annotation_sets = []
+    for key, value in part.items():
+        if not isinstance(value, dict) or key == "matchLabels":
+            continue
+        if key.lower().endswith("labels"):
+            labels |= value
+        elif any(name.startswith((PREFIX, vault.VAULT)) for name in value):
+            annotation_sets.append(value)
+    if INJECT in labels and not annotation_sets:
+        annotation_sets.append({})
+    for found in annotation_sets:
+        yield {"metadata": {"annotations": found, "labels": labels}, "spec": {"containers": []}}
 
 
 def _is_template(part: Document) -> bool:

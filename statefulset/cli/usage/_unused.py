@@ -90,14 +90,10 @@ def _read_workloads(connection: Connection, secrets: Sequence[Secret]) -> tuple[
         return Demand(""), dict.fromkeys(namespaces, "workloads can be listed only through a kubeconfig")
     demand = Demand(tunnel.namespace)
     try:
-        forbidden = _workloads.read(tunnel.user.session, namespaces, demand)
+        unseen = _workloads.read(tunnel.user.session, namespaces, demand)
     except UnavailableError as error:
         message = f"the workloads cannot be listed: {error}"
         raise ClientError(message, code="unavailable", exit_code=UNAVAILABLE, hint="try again") from None
-    unseen = {}
-    for namespace, plurals in forbidden.items():
-        where = "all namespaces" if namespace == "*" else namespace
-        unseen[namespace] = f"you may not list {output.few(plurals, 3)} in {where}"
     return demand, unseen
 
 

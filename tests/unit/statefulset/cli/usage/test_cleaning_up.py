@@ -57,11 +57,57 @@ def test_a_secret_is_not_unused_if_a_granted_namespace_is_hidden(safe, api):
     role, binding = EVERYTHING
     api.cluster.rights = [role]
     for namespace in ("shop", "raftsafe"):
-        api.cluster.rights.append(binding | {"kind": "RoleBinding", "metadata": {"namespace": namespace}})
+        api.cluster.rights.append(binding | {"kind": "RoleBinding", "metadata": {"namespace": namespace, "name": "a"}})
     done = safe("list", "--unused", "-o", "name")
     assert done.text == "shop/own\n"
     assert "shop/shared: you may not list pods" in done.error
     assert "in all namespaces" in done.error
+
+
+def add_custom(api, version, plural, namespace="shop"):
+    """Add an idle object of a new kind, which asks for the secret that is named like the kind."""
+    api.custom_kinds[version] = [{"name": plural, "namespaced": bool(namespace), "verbs": ["list"]}]
+    spec = {"template": pod({"raftsafe.io/secrets": plural})}
+    metadata = {"namespace": namespace, "name": "a"}
+    group = version.partition("/")[0]
+    api.cluster.put(group, plural, {"metadata": metadata, "spec": spec})
+    rule = {"apiGroups": [group], "resources": [plural], "verbs": ["list"]}
+    api.cluster.rights = [*api.cluster.rights, EVERYTHING[0] | {"rules": [rule]}]
+
+
+def test_an_idle_custom_resource_of_any_kind_is_a_use(safe, api):
+    store(safe, {f"shop/{name}": "shop/web" for name in ("tasks", "drafts", "sparks", "globals", "spare")})
+    add_custom(api, "example.com/v1", "tasks")
+    add_custom(api, "example.com/v1alpha1", "drafts")
+    add_custom(api, "sparkoperator.k8s.io/v1beta2", "sparks")
+    add_custom(api, "example.org/v1", "globals", namespace="")
+    api.custom_kinds["metrics.k8s.io/v1beta1"] = []
+    api.broken_paths = {"/apis/metrics.k8s.io/v1beta1"}
+    assert safe("list", "--unused", "-o", "name").text == "shop/spare\n"
+
+
+@pytest.mark.parametrize(("path", "named"), [("v1", "example.com/v1"), ("v1/tasks", "tasks.example.com")])
+def test_nothing_is_unused_while_a_custom_kind_is_unavailable(safe, api, path, named):
+    store(safe, {"shop/tasks": "shop/web"})
+    add_custom(api, "example.com/v1", "tasks")
+    api.broken_paths = {f"/apis/example.com/{path}"}
+    done = safe("list", "--unused")
+    assert done.text == ""
+    assert f"shop/tasks: the API server cannot list {named}" in done.error
+
+
+def test_a_team_reads_its_own_custom_resources_and_hears_of_forbidden_ones(safe, api):
+    store(safe, {"shop/tasks": "shop/web", "shop/globals": "shop/web"})
+    role, binding = EVERYTHING
+    api.cluster.rights = [role]
+    for namespace in ("shop", "raftsafe"):
+        api.cluster.rights.append(binding | {"kind": "RoleBinding", "metadata": {"namespace": namespace, "name": "a"}})
+    add_custom(api, "example.com/v1", "tasks")
+    assert safe("list", "--unused", "-o", "name").text == "shop/globals\n"
+    add_custom(api, "example.org/v1", "globals", namespace="")
+    done = safe("list", "--unused")
+    assert done.text == ""
+    assert "uses shop/globals: you may not list globals.example.org" in done.error
 
 
 def test_a_team_needs_no_permission_for_the_whole_store(safe, server):

@@ -56,5 +56,29 @@ def test_a_template_with_a_mistake_keeps_its_secrets():
     assert used({"template": pod({"raftsafe.io/secrts": "db"}, serviceAccountName="api")}) == {"shop/db"}
 
 
-def test_metadata_without_a_pod_spec_may_run_as_any_account():
-    assert used({"workflowSpec": {"podMetadata": {"annotations": {"raftsafe.io/inject": "true"}}}}) == ALL
+INJECTED = {"raftsafe.io/inject": "true"}
+ONLY_DB = INJECTED | {"raftsafe.io/secrets": "db"}
+CUSTOM = {
+    "only metadata": ({"spec": {"workflowSpec": {"podMetadata": {"annotations": INJECTED}}}}, ALL),
+    "podAnnotations": ({"spec": {"podAnnotations": ONLY_DB}}, {"shop/db"}),
+    "podLabels": ({"spec": {"podLabels": INJECTED}}, ALL),
+    "beside containers": ({"spec": {"containers": [], "podMetadata": {"annotations": ONLY_DB}}}, {"shop/db"}),
+    "inherited": ({"metadata": {"annotations": ONLY_DB}}, {"shop/db"}),
+    "replaced": ({"spec": {"podAnnotations": LIMITED | {"raftsafe.io/replace-secrets": "db"}}}, {"shop/db"}),
+    "the operator's account": ({"objects": [{"metadata": {"labels": INJECTED}, "spec": {"containers": [WEB]}}]}, ALL),
+    "a placeholder": ({"spec": {"template": pod({}, serviceAccountName="{{account}}")}}, ALL),
+    "another account": ({"spec": {"template": pod({}, serviceAccountName="api")}}, set()),
+    "a selector": ({"spec": {"selector": {"matchLabels": INJECTED}}}, set()),
+    "other types": (
+        {"metadata": {"annotations": {"raftsafe.io/secrets": "db"}}, "spec": {"containers": 3, "labels": [1]}},
+        {"shop/db"},
+    ),
+    "a number": ({"spec": {"podAnnotations": ONLY_DB | {"port": 80}}}, {"shop/db"}),
+}
+
+
+@pytest.mark.parametrize(("resource", "expected"), CUSTOM.values(), ids=CUSTOM)
+def test_a_custom_resource_can_describe_its_pods_in_any_shape(resource, expected):
+    demand = Demand("raftsafe")
+    demand.add_custom(resource, ["shop"])
+    assert {each.name for each in SECRETS if demand.includes(each)} == expected
