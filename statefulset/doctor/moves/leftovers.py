@@ -178,6 +178,8 @@ def _nothing_moved(scene: Scene, workloads: Sequence[Workload], kept: set[str]) 
 
 def _uses_store(scene: Scene, workload: Workload) -> bool:
     is_granted = any(grants.cover(each.grants, workload.account) for each in scene.all_secrets())
+    if not isinstance(scene.other_grants, Unknown):
+        is_granted |= grants.cover(scene.other_grants, workload.account)
     is_declared = any(each.kind == "SafeSecret" for each in scene.manifests)
     return bool(workload.replaced or workload.denial or supply.needs(workload) or is_granted or is_declared)
 

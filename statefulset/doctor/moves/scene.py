@@ -84,6 +84,8 @@ class Scene:
     """What each image runs, if that has been read."""
     unchangeable: Sequence[Object] = ()
     """The Jobs and Pods among the manifests that already exist, with other annotations of raftsafe."""
+    other_grants: Sequence[str] | Unknown = ()
+    """The grants of the secrets that `stored` lacks. They are read only if a workload seems to get no secret."""
 
     @functools.cached_property
     def objects(self) -> Mapping[Key, Object]:

@@ -85,7 +85,7 @@ def secrets(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
         needed = needs(workload)
         checked |= needed.keys()
         yield from _missing_account(scene, workload)
-        if not needed:
+        if seems_to_get_nothing(scene, workload):
             yield from _nothing_granted(scene, workload)
         for name, need in sorted(needed.items()):
             yield from _check_secret(scene, workload, name, need)
@@ -127,22 +127,31 @@ def _missing_account(scene: Scene, workload: Workload) -> Iterator[Finding]:
         )
 
 
-def _nothing_granted(scene: Scene, workload: Workload) -> Iterator[Finding]:
-    """Warn about a workload that names no secret, and so starts although it gets none."""
-    namespace = workload.source.namespace
+def seems_to_get_nothing(scene: Scene, workload: Workload) -> bool:
+    """Return whether a workload names no secret, and is granted none in the namespaces that were listed."""
     # A chart puts the same annotations on all its workloads, including those that need no secret.
-    if workload.is_moved or isinstance(scene.stored.get(namespace), Unknown):
-        return
+    if not workload.options or workload.is_moved or needs(workload):
+        return False
+    if isinstance(scene.stored.get(workload.source.namespace), Unknown):
+        return False
+    return not any(grants.cover(offer.grants, workload.account) for offer in _offers(scene, workload).values())
+
+
+def _nothing_granted(scene: Scene, workload: Workload) -> Iterator[Finding]:
+    """Warn about a workload that starts without a secret, unless another namespace grants it one."""
+    place = workload.at("spec", "serviceAccountName")
     offers = _offers(scene, workload)
-    if any(grants.cover(offer.grants, workload.account) for offer in offers.values()):
-        return
-    what = (
-        f"{workload.at('spec', 'serviceAccountName')} has no secret: it names none, and no secret in "
-        f"{namespace} is granted to {workload.account}"
-    )
     likely = {account for name, offer in offers.items() for account in _likely_accounts(scene, workload, name, offer)}
     remedy = grants.account_first(sorted(likely), "list its secrets in raftsafe.io/secrets, and grant them")
-    yield about(workload.source, "secrets", "warn", what, remedy, cause="it has no secret")
+    if isinstance(scene.other_grants, Unknown):
+        what = (
+            f"{place} names no secret, and none in {workload.source.namespace} is granted to {workload.account}; "
+            f"other namespaces cannot be checked: {scene.other_grants.why}"
+        )
+        yield about(workload.source, "secrets", "skipped", what, remedy, cause="it may have no secret")
+    elif not grants.cover(scene.other_grants, workload.account):
+        what = f"{place} has no secret: it names none, and none is granted to {workload.account}"
+        yield about(workload.source, "secrets", "warn", what, remedy, cause="it has no secret")
 
 
 def _likely_accounts(scene: Scene, workload: Workload, name: str, offer: _Offer) -> list[str]:

@@ -266,12 +266,31 @@ def _complete(
     referenced = {name for workload in workloads for name in workload.referenced}
     needed = {name for workload in workloads for name in supply.needs(workload)}
     scene = replace(scene, stored=stored(_namespaces(replaced | referenced | needed) | (set(scopes) - {_ALL})))
+    starting = (workload for workload in workloads if not workload.is_ready)
+    if any(supply.seems_to_get_nothing(scene, workload) for workload in starting):
+        scene = replace(scene, other_grants=_other_grants(scene, stored))
     moving = _namespaces(replaced | {name for name in referenced if leftovers.is_stored(scene, name)})
     listed = moving | (_namespaces(referenced) if scene.manifests else set())
     secrets = {name: each for namespace in listed for name, each in cluster.secrets(namespace, replaced).items()}
     live = [*scene.live, *_pods(cluster, scene, moving), *cluster.scalers(_namespaces(replaced))]
     outages = [*cluster.outages(), *why_unavailable(scene.stored.values())]
     return Examined(replace(scene, live=live, live_secrets=secrets, unread=cluster.gaps(), outages=outages), workloads)
+
+
+def _other_grants(scene: Scene, stored: Callable[[Collection[str]], _Stored]) -> list[str] | Unknown:
+    """Return the grants of the secrets that the scene lacks. Failing to read them does not change the exit code."""
+    try:
+        lists = stored([_ALL])
+    except ClientError as error:
+        return Unknown.of(error)
+    found: set[str] = set()
+    for listed in lists.values():
+        if isinstance(listed, Unknown):
+            return listed
+        for secret in listed.values():
+            if not secret.deleted and scene.secret(secret.name) is None:
+                found.update(secret.grants)
+    return sorted(found)
 
 
 def _pods(cluster: _Cluster, scene: Scene, moving: set[str]) -> list[Object]:
