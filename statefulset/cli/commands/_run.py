@@ -17,15 +17,17 @@ if TYPE_CHECKING:
     from statefulset.client.http import Client
 
 _COMMAND_KEY: Final = "raftsafe.command"
+_SEPARATOR_HINT: Final = "put -- before your own command, as in: safe run shop/db -- ./server"
 
 
 class _WithCommand(parsing.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Take the words after `--` as they are."""
         if "--" not in args:
-            self.reminder = "; put -- before your own command"
-            return super().parse_args(ctx, args)
-        self.reminder = ""
+            try:
+                return super().parse_args(ctx, args)
+            except click.UsageError as error:
+                raise usage(error.format_message(), _SEPARATOR_HINT) from None
         separator = args.index("--")
         ctx.meta[_COMMAND_KEY] = args[separator + 1 :]
         return super().parse_args(ctx, args[:separator])
@@ -58,7 +60,7 @@ def run(items: Sequence[str], namespace: str | None, timeout: float) -> None:
     """
     command = click.get_current_context().meta.get(_COMMAND_KEY)
     if not command or not command[0]:
-        raise usage("there is no command after --", "for example: safe run shop/db -- ./server")
+        raise usage("there is no command after --", _SEPARATOR_HINT)
     selection = _variables.select(items, namespace)
     with options.client(timeout) as client:
         secrets = {name: _reveal(client, name, selection.fields_of(name)) for name in selection.secrets}

@@ -52,6 +52,18 @@ def test_it_needs_the_permission_to_reveal(safe, server):
     assert "(forbidden)" in safe("run", "shop/db", "--", "true").error
 
 
+def test_it_is_audited_as_a_reveal_of_the_selected_fields(safe, audited):
+    assert safe("run", "shop/db", "--", "true", "an-argument").code == 0
+    assert safe("run", "shop/db:user", "--", "true").code == 0
+    reads = [line for line in audited if line["event"] == "admin.secret.value"]
+    assert [(line["subject"], line["secret"], line["version"], line["fields"]) for line in reads] == [
+        (ADMIN, "shop/db", 1, ["password", "user"]),
+        (ADMIN, "shop/db", 1, ["user"]),
+    ]
+    assert "a b" not in json.dumps(audited)
+    assert "an-argument" not in json.dumps(audited)
+
+
 def test_a_command_that_cannot_start_has_the_exit_code_of_a_shell(safe):
     assert safe("run", "shop/db", "--", "/dev/null").code == 126
     missing = safe("run", "shop/db", "--", "KEY=hunter2")
@@ -64,3 +76,11 @@ def test_the_largest_variable_arrives_whole(safe):
     size = (128 << 10) - len("V=\0")
     safe("put", "shop/big", "--from-json", "-", stdin=json.dumps({"v": "x" * size}).encode())
     assert safe("run", "shop/big", "--", "sh", "-c", "echo ${#V}").text == f"{size}\n"
+
+
+@pytest.mark.parametrize("option", ["-c", "--hunter2", "-n"])
+def test_a_forgotten_separator_is_named_whichever_option_the_program_has(safe, option):
+    done = safe("run", "shop/db", "sh", option)
+    assert done.code == 2
+    assert "put -- before your own command" in done.error
+    assert "hunter2" not in done.error
