@@ -20,17 +20,23 @@ __all__ = ["application"]  # a fixture
 pytestmark = pytest.mark.slow
 
 NAME = "shop/key"
+WRITES = {
+    "put": (("put", NAME, "--canary", "--pause"), b"new"),
+    "patch": (("patch", NAME, "--canary", "--pause"), b"new"),
+    "apply": (("apply", "-f", "-"), b"secrets: {shop/key: {value: new, for: ['shop/*'], canary: true, pause: true}}"),
+}
 
 
 class HeldPod:
     """The first pod of a paused canary is replaced by one of the same name, as in a StatefulSet."""
 
-    def __init__(self, cluster: DevCluster, application: Application) -> None:
+    def __init__(self, cluster: DevCluster, application: Application, write: str) -> None:
         self._cluster = cluster
         self.safe("put", NAME, "--for", "shop/*", stdin=b"old")
         self.mount = cluster.add_workload("web-0", namespace="shop").mount
         assert poll(lambda: self.has(b"old"))
-        self.safe("put", NAME, "--canary", "--pause", stdin=b"new")
+        words, stdin = WRITES[write]
+        self.safe(*words, stdin=stdin)
         assert poll(lambda: self.has(b"new"))
         self.delete()
         cluster.add_workload("web-0", namespace="shop", settings=application.settings())
@@ -57,8 +63,13 @@ class HeldPod:
 
 
 @pytest.fixture
-def pod(cluster: DevCluster, application: Application) -> Iterator[HeldPod]:
-    made = HeldPod(cluster, application)
+def write() -> str:
+    return "put"
+
+
+@pytest.fixture
+def pod(cluster: DevCluster, application: Application, write: str) -> Iterator[HeldPod]:
+    made = HeldPod(cluster, application, write)
     yield made
     made.delete()
 
@@ -74,6 +85,7 @@ def test_right_value_makes_the_pod_ready(pod: HeldPod, application: Application)
     assert poll(lambda: pod.standing()["well"])
 
 
+@pytest.mark.parametrize("write", WRITES)
 def test_wrong_value_is_undone_and_only_a_passed_check_releases_the_pod(pod: HeldPod, application: Application) -> None:
     application.listen()
     assert poll(lambda: pod.has(b"old"))
