@@ -63,7 +63,7 @@ def holdings(record: Record, receipts: Iterable[Receipt], wall_ms: int) -> Holdi
             continue
         if holder := _holder(record, receipt, wall_ms):
             holders.append(holder)
-        elif _reports_problem(receipt):
+        elif _reports_problem(record, receipt):
             failing.append(receipt.pod_uid)
         if _is_candidate(record, receipt):
             candidates.add(f"{receipt.namespace}/{receipt.serviceaccount}")
@@ -93,11 +93,25 @@ def _within_limits(holders: list[Holder], candidates: set[str], restartable: lis
     )
 
 
-def _reports_problem(receipt: Receipt) -> bool:
+def _reports_problem(record: Record, receipt: Receipt) -> bool:
     """Return whether the pod's application is unhealthy, or a restart would create a pod that cannot start."""
     if not receipt.connected or (report := receipt.report) is None:
         return False
-    return bool(report.unwell or (receipt.tries_at_startup and (report.missing or report.render)))
+    if receipt.tries_at_startup and (report.missing or report.render):
+        return True
+    return bool(report.unwell) and not _guards(record, receipt)
+
+
+def _guards(record: Record, receipt: Receipt) -> bool:
+    """Return whether other workloads rely on this pod's `hold=yes`, which they never do on a bystander's.
+
+    Its check must then judge the version even if it fails at present, as after a slow start or during an outage of the
+    provider. If the pod were excused, a wrong value would pass in workloads that cannot tell.
+    """
+    if not (receipt.holds and receipt.tries_at_startup):
+        return False
+    named = receipt.volume.named if receipt.volume else ()
+    return record.name.startswith(f"{receipt.namespace}/") or record.name in receipt.want or record.name in named
 
 
 def _holder(record: Record, receipt: Receipt, wall_ms: int) -> Holder | None:

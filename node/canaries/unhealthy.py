@@ -83,6 +83,9 @@ def _is_healthy(pod: Pod, wall_ms: int, reports_problem: bool) -> bool | None:
         return None
     if status.succeeded:
         return True
+    has_crashed_while_held = status.has_hold and status.is_sidecar_down and status.crashes > 0
+    if status.is_held or has_crashed_while_held:
+        return None  # it has some value on trial, perhaps of an earlier canary, which its replacement will not get
     is_over = status.finished and pod.kind != "CronJob" and wall_ms - status.crashed_ms > JOB_RETRY_MS
     is_young = wall_ms - pod.created_ms < 1000 * max(MIN_STARTUP_SECONDS, status.allowed_startup_seconds)
     if is_over or status.is_disrupted or (status.is_starting and is_young):

@@ -164,7 +164,8 @@ def _is_witness(pod: Standing, consumer: Consumer | None) -> bool:
 def _reporting_witness(pod: Standing, consumer: Consumer | None) -> Witness:
     facts = facts_of(pod, consumer)
     has_old_node = pod.pinned and pod.tries_at_startup is None
-    is_unhealthy = pod.well is False and not (pod.in_canary or pod.started_on_trial)
+    tries_anyway = pod.holds and pod.tries_at_startup
+    is_unhealthy = pod.well is False and not (pod.in_canary or pod.started_on_trial or tries_anyway)
     if consumer is None:
         name = f"Pod {full_name(pod)}"
         return Witness(pod.namespace, name, facts, has_old_node=has_old_node, is_unhealthy=is_unhealthy)

@@ -299,3 +299,37 @@ def test_a_rotation_begins_with_the_held_pod_if_it_changes_the_current_value(
     decided = Trial().next_step(seen)
     workloads = None if decided is None else [first.workload for first in decided.first_pods]
     assert workloads == expected
+
+
+@pytest.mark.parametrize("old_answer", [REFUSED, REJECTED], ids=["slow start", "outage or revoked key"])
+@pytest.mark.parametrize("answer", [REJECTED, ""], ids=["wrong", "right"])
+def test_a_check_that_fails_with_the_old_value_still_judges_the_new_one(old_answer: str, answer: str) -> None:
+    team = Team(answer=answer)
+    for pod in team.web.pods:
+        pod.report = {"told": 0, "unwell": old_answer}
+    team.shop.begin()
+    if answer:
+        team.assert_stopped_at_held_pod()
+    else:
+        team.assert_reached_all()
+
+
+@pytest.mark.parametrize("has_crashed", [False, True])
+def test_a_pod_that_another_canary_has_left_held_does_not_excuse_its_workload(has_crashed: bool) -> None:
+    team = Team(1, answer=REJECTED)
+    left = team.web.add_pod()
+    team.web.start(left)
+    del team.web.pods[left]
+    left.object["metadata"]["labels"] = {"pod-template-hash": "7c9b"}
+    left.object["metadata"]["ownerReferences"][0]["name"] = "web-7c9b"
+    set_sidecar_ready(left, False)
+    if has_crashed:
+        left.crash()
+        left.container.update(ready=False, state={"waiting": {}})
+    team.shop.step(70)
+    team.shop.begin()
+    team.shop.run(10)
+    assert not team.has_spread
+    left.delete()
+    assert REJECTED in team.shop.finish()
+    assert not team.has_spread
