@@ -170,7 +170,11 @@ def _reporting_witness(pod: Standing, consumer: Consumer | None) -> Witness:
         name = f"Pod {full_name(pod)}"
         return Witness(pod.namespace, name, facts, has_old_node=has_old_node, is_unhealthy=is_unhealthy)
     return _listed_witness(consumer)._replace(
-        facts=facts, is_running=consumer.ready is not False, has_old_node=has_old_node, is_unhealthy=is_unhealthy
+        facts=facts,
+        is_running=consumer.ready is not False or bool(pod.held),  # a held pod is unready on purpose
+        has_old_node=has_old_node,
+        template_unready=consumer.template_unready and not pod.held,
+        is_unhealthy=is_unhealthy,
     )
 
 
@@ -204,6 +208,13 @@ def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -
             gaps.append((_FOREIGN if _is_foreign(witness, namespace) else witness.workload, text))
     unchecked = [f"not all workloads were checked, so a wrong value may pass: {consumers.error}"]
     return grouped(gaps) + (unchecked if consumers.error else [])
+
+
+def describe_held(rollout: Rollout) -> list[str]:
+    """Return a sentence with a remedy for each of the first few pods that are held for the newest version."""
+    held = [pod for pod in rollout.counted if pod.connected and pod.held_version == rollout.version]
+    remedy = f"`safe rollout status {rollout.name}` shows the answer of its check"
+    return [f"{full_name(pod)} is held, and not Ready until verify passes; {remedy}" for pod in held[:MAX_NAMES_SHOWN]]
 
 
 def describe_unproved(rollout: Rollout, consumers: Consumers) -> list[str]:

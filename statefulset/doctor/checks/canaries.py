@@ -22,7 +22,7 @@ SLOW_RESTART_MS: Final = 360_000
 
 
 def _canary_gaps(facts: Facts) -> Iterator[Finding]:
-    """Warn about workloads in which a wrong value could pass a canary that is in progress."""
+    """Warn about held pods, and workloads in which a wrong value could pass a canary that is in progress."""
     for name, gaps in () if isinstance(facts.canary_gaps, Unknown) else facts.canary_gaps.items():
         for gap in gaps:
             problem, _, remedy = gap.partition("; ")

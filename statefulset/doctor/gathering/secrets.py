@@ -39,9 +39,11 @@ def read(client: Client, namespace: str) -> dict[str, Any]:
 
 
 def _canary_gaps(client: Client, listed: dict[str, Canary] | Unknown) -> dict[str, list[str]]:
-    """Find out how a wrong value could pass each of the first few canaries in progress. Raises ClientError."""
+    """Find the held pods of the first few running canaries, and how a wrong value could pass. Raises ClientError."""
     running = [] if isinstance(listed, Unknown) else [name for name in listed if listed[name].state == "running"]
-    return {
-        name: evidence.describe_gaps(rollouts.ask(client, name), evidence.ask_consumers(client, name))
-        for name in running[: evidence.MAX_NAMES_SHOWN]
-    }
+    found = {}
+    for name in running[: evidence.MAX_NAMES_SHOWN]:
+        rollout = rollouts.ask(client, name)
+        gaps = evidence.describe_gaps(rollout, evidence.ask_consumers(client, name))
+        found[name] = evidence.describe_held(rollout) + gaps
+    return found

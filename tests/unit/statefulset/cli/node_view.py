@@ -34,7 +34,8 @@ class Kubernetes:
         return self.permits_evictions
 
     def add(self, name="web", notify="none", *, verify=False, variable=False, probe=True, kind="StatefulSet",
-            namespace="payments", mode="run", ready=True, old=False, version=1, year=1970, unwell="", **receipt):  # fmt: skip
+            namespace="payments", mode="run", ready=True, old=False, version=1, year=1970, unwell="",
+            held="", **receipt):  # fmt: skip
         pod = f"{name}-{len(self.lists['pods'])}"
         env = {"SAFE_TARGET": "/run", "SAFE_NOTIFY": notify, "SAFE_VERIFY": "http" if verify else "none"}
         sidecar = {"name": "safe", "env": [{"name": key, "value": value} for key, value in env.items()]}
@@ -54,7 +55,7 @@ class Kubernetes:
                 {NAME: version},
                 namespace=namespace,
                 at_ms=1,
-                report=Report(told=1, started={}, unwell=unwell),
+                report=Report(told=1, started={}, unwell=unwell, held=held, held_for={NAME: version} if held else {}),
                 notify_kind="" if old else notify,
                 verifies=verify and not old,
                 tries_at_startup=notify == "restart",

@@ -82,3 +82,18 @@ def test_a_node_that_does_not_know_the_option_is_named(kubernetes):
 def test_a_workload_without_a_check_is_advised_to_hold(safe, kubernetes):
     kubernetes.add(notify="restart", probe=False)
     assert "/PATH hold=yes`" in safe("put", NAME, "--canary", stdin=b"two").error
+
+
+def test_a_check_that_fails_with_the_old_value_is_no_gap(safe, kubernetes):
+    kubernetes.add(notify="restart", verify=True, holds=True, unwell="the answer was 500")
+    assert "may not try" not in safe("put", NAME, "--canary", stdin=b"two").error
+
+
+def test_the_doctor_names_a_held_pod_and_does_not_blame_its_update(safe, kubernetes):
+    add_web(kubernetes, replicas=2, kind="StatefulSet")
+    assert safe("put", NAME, "--canary", stdin=b"two").code == 0
+    kubernetes.add(notify="restart", verify=True, holds=True, ready=False, version=2, held="the answer was 500")
+    kubernetes.lists["pods"][-1]["metadata"]["labels"] = {"controller-revision-hash": "new"}
+    said = safe("doctor", "--json").text
+    assert "payments/web-2 is held, and not Ready until verify passes" in said
+    assert "may not try" not in said
