@@ -249,6 +249,8 @@ def patch(
     if stored is not None and values is not None and in_store:
         kept_patterns = {field: pattern for field, pattern in stored.patterns.items() if field not in remove}
         change = attributes.with_patterns(change, kept_patterns | values.patterns, canary)
+        if not pause and _keeps_all_values(stored, values, remove):
+            canary = False  # there is nothing to try before the first rotation
     elif stored is not None:
         _require_generated_field(name, stored, change)
 
@@ -266,6 +268,12 @@ def patch(
     else:
         answers.show(answer, as_json, text)
     _note_patch_on_trial(client, report, write, answer, with_plan=not as_json)
+
+
+def _keeps_all_values(stored: Secret, values: FieldValues, remove: Sequence[str]) -> bool:
+    """Return whether a patch only gives patterns to fields that exist."""
+    existing = {field.name for field in stored.fields}
+    return not values.data and not remove and existing.issuperset(values.patterns)
 
 
 def _read_for_patch(client: Client, name: str, *, in_store: bool, is_checked: bool) -> Secret | None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from node.model.answers import Secret
@@ -89,3 +91,12 @@ def test_a_write_says_that_it_turns_off_the_canary_of_rotations(safe, command, t
     assert done.code == 0, done.error
     assert ("turns off the canary for the rotations of shop/db" in done.error) == turns_it_off
     assert ("through a canary" in safe("get", "shop/db").text) != turns_it_off
+
+
+def test_a_patch_turns_on_the_canary_of_rotations(safe):
+    assert safe("put", "shop/db", stdin=b"one").code == 0
+    done = safe("patch", "shop/db", "--generate", "--rotate-every", "30d", "--canary")
+    assert done.code == 0, done.error
+    assert json.loads(safe("get", "shop/db", "--json").text)["version"] == 1
+    assert safe("rotate", "shop/db").code == 0
+    assert json.loads(safe("get", "shop/db", "--json").text)["canary"]["state"] == "running"
