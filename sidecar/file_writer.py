@@ -27,6 +27,7 @@ from sidecar.wire import names
 if TYPE_CHECKING:
     from sidecar._hold.run import Hold
     from sidecar.notify.run import Notifier
+    from sidecar.render._crashes import Crashes
 
 SWEEP_DELAY_SECONDS: Final = 1.0
 """How long a superseded generation is kept for readers that are still resolving a path into it."""
@@ -96,6 +97,8 @@ class FileWriter:
         """The capacity that was last reported to a node."""
         self._rendering: asyncio.Task[None] | None = None
         """The task that renders the templates of the update in progress, if any."""
+        self._crashes: Crashes | None = None
+        """None until the first template is rendered, because most pods have none."""
         self._notifier: Notifier | None = None
         """Notifies the application and checks its health. None without a notify or verify rule, and in init mode."""
         if (settings.notify or settings.verify) and settings.mode == "run":
@@ -210,7 +213,11 @@ class FileWriter:
 
     async def _render(self, update: FilesUpdate, own_namespace: str, plan: RenderPlan) -> None:
         """Render the plan's templates in a child process, then write the files."""
-        plan = await render_templates(plan, own_namespace)
+        if self._crashes is None:
+            from sidecar.render._crashes import Crashes
+
+            self._crashes = Crashes(self._settings.target)
+        plan = await render_templates(plan, own_namespace, self._crashes)
         self._rendering = None
         self._write_plan(update, own_namespace, plan)
 

@@ -2,7 +2,7 @@
 
 With cgroup v2, the kubelet has the kernel kill all of a container's processes together, whatever their oom_score_adj.
 So a template must fail by its own limit first. The container's limit is read from its cgroup for each rendering,
-because an annotation, a LimitRange or a resize can change it.
+because an annotation, a LimitRange or a resize can change it. _pod_memory.py deals with the pod's limit.
 
 https://docs.kernel.org/admin-guide/cgroup-v2.html#memory-interface-files
 """
@@ -49,11 +49,17 @@ def data_limit(input_bytes: int, environment: Mapping[str, str]) -> int | None:
     """
     if (free_bytes := _free_bytes()) is None:
         return None
-    with open("/proc/self/status", encoding="ascii", errors="replace") as file:
-        data_kib = next((int(line.split()[1]) for line in file if line.startswith("VmData:")), None)
-    if data_kib is None:
+    used = data_bytes()
+    if used is None:
         return None
-    return (data_kib << 10) + allowance(free_bytes, input_bytes, _sends_http(environment))
+    return used + allowance(free_bytes, input_bytes, _sends_http(environment))
+
+
+def data_bytes() -> int | None:
+    """Return how much of its RLIMIT_DATA this process uses, or None if that is unknown."""
+    with contextlib.suppress(OSError), open("/proc/self/status", encoding="ascii", errors="replace") as file:
+        return next((int(line.split()[1]) << 10 for line in file if line.startswith("VmData:")), None)
+    return None
 
 
 def _sends_http(environment: Mapping[str, str]) -> bool:

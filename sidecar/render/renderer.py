@@ -19,7 +19,7 @@ import binascii
 import contextlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgpack
 
@@ -36,6 +36,9 @@ from sidecar.settings.replacement import Volume
 from sidecar.wire.messages import Secret
 from sidecar.wire.names import MAX_SECRETS
 
+if TYPE_CHECKING:
+    from sidecar.render._crashes import Crashes
+
 TEMPLATES_TIMEOUT_SECONDS: Final = 60.0
 """The timeout for all templates of a generation, including the start of their process. It is long, because a process
 can wait that long for a busy CPU. The limit on CPU time (template.py) stops a template that does not end.
@@ -43,6 +46,11 @@ can wait that long for a busy CPU. The limit on CPU time (template.py) stops a t
 
 OUTDATED_CHECKSUM: Final = 0
 """The checksum of a file that is kept although it is outdated, so that the next plan renders it again."""
+
+_SUSPENDED: Final = (
+    "the sidecar was killed twice while it rendered this file, so the next attempt waits until one of its secrets "
+    "changes; if it was OOMKilled, raise the memory limit of the pod or the sidecar"
+)
 
 Changes = Mapping[str, Secret | None]
 
@@ -204,6 +212,10 @@ class Renderer:
             plan.rendered[rule.path] = RenderedFile(checksum)
             return
 
+        if rule.format == TEMPLATE:
+            from sidecar.render import _inputs  # imported here, because most pods have no template
+
+            names = _inputs.readable(template, names, own_namespace)
         for name in names:
             if name not in plan.secrets:  # otherwise an earlier rule has read it
                 plan.secrets[name] = self._read_fields(name, changes)
@@ -338,11 +350,43 @@ def _uses_secret(rule: RenderRule, name: str, own_namespace: str) -> bool:
     return not rule.secrets or name in {formats.qualified(listed, own_namespace) for listed in rule.secrets}
 
 
-async def render_templates(plan: RenderPlan, own_namespace: str) -> RenderPlan:
+async def render_templates(plan: RenderPlan, own_namespace: str, crashes: Crashes | None = None) -> RenderPlan:
     """Render the plan's templates, and return the finished plan. This may be cancelled.
 
-    A template that fails is retried with fewer foreign secrets, and then with none.
+    With `crashes`, a template that keeps getting the sidecar killed fails without an attempt.
     """
+    from sidecar.render import _inputs
+
+    if crashes is None:
+        return await _render_group(plan, own_namespace)
+    sources = plan.templates
+    paths = [path for path, _, _ in sources]
+    plan = _without_templates(plan)
+    for path, template, names in sources:
+        secrets = {name: plan.secrets[name] for name in names}
+        if crashes.suspends(path, template, secrets):
+            plan.record_failure(path, f"{path}: {_SUSPENDED}{_inputs.advice(secrets)}")
+        else:
+            plan.templates.append((path, template, names))
+    groups = [plan.templates]
+    if any(map(crashes.is_suspect, paths)):
+        groups = [[source] for source in plan.templates]
+    for group in groups:
+        with crashes.attempt(path for path, _, _ in group):
+            plan = await _render_group(replace(plan, templates=group), own_namespace)
+    crashes.on_survived(paths)
+    return plan
+
+
+def _without_templates(plan: RenderPlan) -> RenderPlan:
+    """Return a copy of the plan in which to record the results of its templates."""
+    return replace(
+        plan, rendered=dict(plan.rendered), failures=dict(plan.failures), dropped=dict(plan.dropped), templates=[]
+    )
+
+
+async def _render_group(plan: RenderPlan, own_namespace: str) -> RenderPlan:
+    """Render the plan's templates. One that fails is retried with fewer foreign secrets, and then with none."""
     result = await _render_in_child(plan, own_namespace)
     # For each template that failed, find a subset of its foreign secrets with which it succeeds.
     omitted_by_path: dict[str, set[str]] = {}
@@ -373,19 +417,23 @@ def _has_new_content(plan: RenderPlan, path: str) -> bool:
 
 async def _render_in_child(plan: RenderPlan, own_namespace: str) -> RenderPlan:
     """Render the plan's templates in one child process, and return a copy of the plan with the results."""
+    from sidecar.render import _inputs
+
     if not plan.templates:
         return plan
-    request: bytes = msgpack.packb([own_namespace, plan.secrets, plan.templates, sorted(plan.removed)])
-    result = replace(
-        plan, rendered=dict(plan.rendered), failures=dict(plan.failures), dropped=dict(plan.dropped), templates=[]
-    )
+    secrets = {name: plan.secrets[name] for _, _, names in plan.templates for name in names}
+    # One template's large secrets must not take the memory of another.
+    if _inputs.are_large(secrets) and any(secrets.keys() - names for _, _, names in plan.templates):
+        return await _render_separately(plan, own_namespace)
+    request: bytes = msgpack.packb([own_namespace, secrets, plan.templates, sorted(plan.removed)])
+    result = _without_templates(plan)
     try:
         answer = await child_process.run("sidecar.render.template", request, TEMPLATES_TIMEOUT_SECONDS)
     except ChildError as error:
         if len(plan.templates) > 1:
             return await _render_separately(plan, own_namespace)
         [(path, _, _)] = plan.templates
-        result.record_failure(path, f"{path}: {error}")
+        result.record_failure(path, f"{path}: {error}{_inputs.advice(secrets)}")
         return result
     contents, removed, failures = msgpack.unpackb(answer)
     for path, failure in failures.items():

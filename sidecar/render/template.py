@@ -20,6 +20,7 @@ import binascii
 import contextlib
 import functools
 import json
+import operator
 import os
 import re
 import resource
@@ -30,7 +31,7 @@ from typing import Any, Final
 import msgpack
 
 from sidecar import memory
-from sidecar.render import formats, headroom, literals
+from sidecar.render import _inputs, _pod_memory, formats, headroom, literals
 from sidecar.render.formats import MAX_RENDERED_BYTES, RenderError
 from sidecar.render.values import (
     NOT_DATA,
@@ -48,6 +49,8 @@ from sidecar.wire import names
 
 MAX_CPU_SECONDS: Final = 4
 """The CPU limit for all templates together."""
+_MAX_CPU_SECONDS_WITH_RETRIES: Final = 30
+"""The limit that includes the attempts that are repeated with more memory."""
 MAX_MEMORY_BYTES: Final = 128 << 20
 """The address space limit, to which six times the input size is added. Python with Jinja2 maps about 50 MiB."""
 _WORDS: Final = (
@@ -367,11 +370,12 @@ def render_all(
     secrets: formats.Secrets,
     templates: list[Source],
     removed: Container[str] = (),
+    run: Callable[[Callable[[], bytes]], bytes] = operator.call,
 ) -> tuple[dict[str, bytes], dict[str, str], dict[str, str]]:
     """Render the templates, and return three maps by path: contents, dropped files and errors.
 
     A file is dropped if its template failed after requesting one of the `removed` secrets. It maps to that secret's
-    name.
+    name. `run` calls the function that renders one template.
     """
     try:
         sandbox = create_sandbox()
@@ -382,16 +386,18 @@ def render_all(
     dropped: dict[str, str] = {}
     failed: dict[str, str] = {}
     for path, template, visible_names in templates:
-        visible = Visible({name: secrets[name] for name in visible_names}, removed)
+        inputs = {name: secrets[name] for name in visible_names}
+        visible = Visible(inputs, removed)
         try:
-            contents[path] = render_template(sandbox, template, visible, own_namespace)
+            contents[path] = run(functools.partial(render_template, sandbox, template, visible, own_namespace))
         except TooLargeError:
             failed[path] = f"{path}: its output exceeds {MAX_RENDERED_BYTES} bytes"
         except Exception as error:  # a template can raise anything, and its author has to fix it
             if requested_removed_secret(visible):
                 dropped[path] = requested_removed_secret(visible)
             else:
-                failed[path] = f"{path}: {describe_error(error, template)}"
+                advice = _inputs.advice(inputs) if isinstance(error, MemoryError) else ""
+                failed[path] = f"{path}: {describe_error(error, template)}{advice}"
     return contents, dropped, failed
 
 
@@ -400,7 +406,7 @@ def confine(input_bytes: int) -> None:
     with contextlib.suppress(OSError), open("/proc/self/oom_score_adj", "w", encoding="ascii") as file:
         file.write("1000")  # first, because block_inspection() makes root the owner of /proc/self
     memory.block_inspection()
-    resource.setrlimit(resource.RLIMIT_CPU, (MAX_CPU_SECONDS, MAX_CPU_SECONDS))
+    resource.setrlimit(resource.RLIMIT_CPU, (MAX_CPU_SECONDS, _MAX_CPU_SECONDS_WITH_RETRIES))
     resource.setrlimit(resource.RLIMIT_AS, (MAX_MEMORY_BYTES + 6 * input_bytes,) * 2)
     if (data_bytes := headroom.data_limit(input_bytes, os.environ)) is not None:
         resource.setrlimit(resource.RLIMIT_DATA, (data_bytes, data_bytes))
@@ -412,7 +418,7 @@ def main() -> None:
     data = sys.stdin.buffer.read()
     confine(len(data))
     request: tuple[str, Mapping[str, Mapping[str, bytes]], list[Source], list[str]] = msgpack.unpackb(data)
-    sys.stdout.buffer.write(msgpack.packb(render_all(*request)))
+    sys.stdout.buffer.write(msgpack.packb(render_all(*request, run=_pod_memory.run)))
     sys.stdout.buffer.flush()
 
 
