@@ -43,6 +43,10 @@ _MAX_RECHECK_SECONDS: Final = 3600
 MAX_PID: Final = 1 << 22
 _MAX_COMM_LENGTH: Final = 15
 """The kernel truncates a process's name to this length (proc(5))."""
+_SECURITY_MODULE: Final = (
+    f", because AppArmor or SELinux confines it and the sidecar differently{NotifyWords.REMEDY}set `appArmorProfile` "
+    "(Unconfined if a container is privileged) or `seLinuxOptions` only in the pod's securityContext, or notify by http"
+)
 _INTERPRETER: Final = re.compile(r"-?(a|ba|da|k|z)?sh|busybox|(python|pypy|ruby|perl|php|node|nodejs|java)[0-9.]*")
 
 
@@ -179,6 +183,9 @@ def _signal_process(pid: int, number: int, proc: str) -> str:
     try:
         os.kill(pid, number)
     except PermissionError as error:
+        # The kernel's own check of the user fails with EPERM, and that of a security module with EACCES.
+        if error.errno == errno.EACCES:
+            return f"{error.strerror}{_SECURITY_MODULE}"
         return f"{error.strerror}{_explain_other_user(pid, proc)}"
     except OSError as error:
         return str(error.strerror)

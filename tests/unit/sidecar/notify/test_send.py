@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import signal
 import subprocess
@@ -141,3 +142,15 @@ def test_fifo_as_pid_file_does_not_block(tmp_path):
     writer = os.open(path, os.O_RDWR | os.O_NONBLOCK)  # somebody has it open and writes nothing
     assert send.read_pid(str(path)) == 0
     os.close(writer)
+
+
+@pytest.mark.parametrize(("number", "is_named"), [(errno.EACCES, True), (errno.EPERM, False)])
+def test_denial_by_a_security_module_names_the_remedy(tmp_path, monkeypatch, number, is_named):
+    def deny(*_):
+        raise OSError(number, os.strerror(number))
+
+    monkeypatch.setattr(os, "kill", deny)
+    (tmp_path / "pid").write_text(str(send.MAX_PID))
+    error = send.send_signal("HUP", str(tmp_path / "pid"), str(tmp_path))
+    assert os.strerror(number) in error
+    assert ("`appArmorProfile`" in error) is is_named
