@@ -24,6 +24,7 @@ import uvloop
 from node import unhandled
 from node.clock import Clock, SystemClock
 from node.errors import DOCS, Fatal, Retry, SafeError, describe_unexpected
+from sidecar.settings import _swap
 from sidecar.wire import _sentences
 
 # Modules that need the `node` extra are imported late, so that `run_command` can report a missing package.
@@ -59,8 +60,9 @@ def harden() -> list[str]:
         missing.append("PR_SET_DUMPABLE")
     unlimited = resource.getrlimit(resource.RLIMIT_MEMLOCK)[0] == resource.RLIM_INFINITY
     # With a limit on locked memory, MCL_FUTURE would make allocations beyond it fail.
-    if not unlimited or libc.mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) != 0:
-        missing.append("mlockall (RLIMIT_MEMLOCK): use Kubernetes nodes without swap, which is the default")
+    is_locked = unlimited and libc.mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) == 0
+    if not is_locked and _swap.can_be_swapped():
+        missing.append(f"mlockall (RLIMIT_MEMLOCK), so memory can be written to swap: {_swap.REMEDY}")
     return missing
 
 

@@ -68,12 +68,13 @@ def _serve(settings: Settings) -> int:
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signal_number, lambda *_: os._exit(code_when_stopped))
     from sidecar import memory
+    from sidecar.settings import _swap
 
     memory.block_inspection()
-    if memory.swap_is_on():
+    if _swap.can_be_swapped():
         _print_message(
-            "this Kubernetes node has swap, and memory is not locked, so values may be written to it; see "
-            f"{DOCS}/clusters.md#requirements"
+            "this Kubernetes node has swap, and memory is not locked, so values may be written to it; "
+            f"{_swap.REMEDY} in raftsafe.io/resources; see {DOCS}/clusters.md#swap"
         )
     memory.limit_resolver_threads()
     from sidecar import client

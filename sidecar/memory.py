@@ -41,18 +41,6 @@ def block_inspection() -> None:
         _libc.prctl(PR_SET_DUMPABLE, 0, 0, 0, 0)
 
 
-def swap_is_on(swaps: str = "/proc/swaps") -> bool:
-    """Return whether the Kubernetes node has swap. False if /proc/swaps is missing, as in a kernel without swap.
-
-    The first line of the file is a header, and each further line is a swap area (proc(5)).
-    """
-    try:
-        with open(swaps, "rb") as file:
-            return len(file.readlines()) > 1
-    except OSError:
-        return False
-
-
 def mapped_files() -> frozenset[str]:
     """Return the paths of the files that are mapped into this process, or none if /proc cannot be read."""
     with contextlib.suppress(OSError), open("/proc/self/maps", encoding="utf-8", errors="surrogateescape") as file:
@@ -149,3 +137,13 @@ def resident_kib() -> int:
 def limit_resolver_threads() -> None:
     """Limit libuv to one resolver thread instead of four. A sidecar resolves one name at a time."""
     os.environ.setdefault("UV_THREADPOOL_SIZE", "1")
+
+
+# Released names, which raftsafe itself no longer uses.
+def swap_is_on(swaps: str = "/proc/swaps") -> bool:
+    """Return whether the Kubernetes node has swap. False if /proc/swaps is missing, as in a kernel without swap."""
+    try:
+        with open(swaps, "rb") as file:
+            return len(file.readlines()) > 1  # the first line is a header
+    except OSError:
+        return False

@@ -13,6 +13,7 @@ import sys
 import time
 
 from node import unhandled
+from sidecar.settings import _swap
 from statefulset import VERSION
 
 PR_SET_DUMPABLE = 4
@@ -35,8 +36,9 @@ def protect_memory() -> list[str]:
         missing.append("PR_SET_DUMPABLE")
     # Under a limit, mlockall could succeed now and make a later allocation fail.
     unlimited = resource.getrlimit(resource.RLIMIT_MEMLOCK)[0] == resource.RLIM_INFINITY
-    if not unlimited or libc.mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) != 0:
-        missing.append("mlockall (RLIMIT_MEMLOCK): use Kubernetes nodes without swap, which is the default")
+    is_locked = unlimited and libc.mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) == 0
+    if not is_locked and _swap.can_be_swapped():
+        missing.append(f"mlockall (RLIMIT_MEMLOCK), so memory can be written to swap: {_swap.REMEDY}")
     return missing
 
 

@@ -8,6 +8,7 @@ from typing import Final
 from node.errors import describe_unexpected
 from statefulset import output
 from statefulset.doctor.checks import (
+    _swap,
     appliers,
     canaries,
     capacity,
@@ -67,6 +68,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     quotas.quotas,
     capacity.priority,
     machines.spread,
+    _swap.swap,
     storage.backups,
     namespaces.namespaces,
     readers.readers,

@@ -15,6 +15,7 @@ import trustme
 
 from ...fakes.namespaces import unshare
 
+WITH_SWAP = "from sidecar.settings import _swap; _swap.can_be_swapped = lambda: True\n"
 SCRIPT = """
 import ctypes, json, resource
 from statefulset.__main__ import protect_memory
@@ -31,7 +32,9 @@ UNLIMITED = resource.getrlimit(resource.RLIMIT_MEMLOCK)[0] == resource.RLIM_INFI
 
 
 def test_it_hides_its_memory_and_says_what_could_not_be_had() -> None:
-    done = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, timeout=60, check=True)
+    done = subprocess.run(
+        [sys.executable, "-c", WITH_SWAP + SCRIPT], capture_output=True, text=True, timeout=60, check=True
+    )
     found = json.loads(done.stdout)
     assert found["dumpable"] == 0 and found["core"] == [0, 0]
     assert (found["locked_kib"] > 0) is (not found["missing"])
@@ -42,7 +45,7 @@ def test_it_hides_its_memory_and_says_what_could_not_be_had() -> None:
 def test_the_log_says_so() -> None:
     command = [
         sys.executable, "-c",
-        "import resource, sys; hard = resource.getrlimit(resource.RLIMIT_MEMLOCK)[1];"
+        WITH_SWAP + "import resource, sys; hard = resource.getrlimit(resource.RLIMIT_MEMLOCK)[1];"
         " resource.setrlimit(resource.RLIMIT_MEMLOCK, (0, hard)); sys.argv[1:] = ['identity'];"
         " from statefulset.__main__ import main; main()",
     ]  # fmt: skip

@@ -1,0 +1,25 @@
+"""Doctor names the store's pods that can get swap."""
+
+from __future__ import annotations
+
+import pytest
+
+from statefulset.doctor.findings import examine
+
+from .test_machines import cluster, pod
+
+
+@pytest.mark.parametrize(
+    ("capacity", "requested", "priority", "warns"),
+    [(1 << 30, "256Mi", 0, True), (0, "256Mi", 0, False), (1, "1024Mi", 0, False), (1, "256Mi", 2_000_000_000, False)],
+)
+def test_warning_needs_swap_and_a_container_that_gets_it(capacity, requested, priority, warns):
+    member = pod("safe-2", "m2")
+    member["spec"]["priority"] = priority
+    member["spec"]["containers"][0]["resources"] = {"requests": {"memory": requested}, "limits": {"memory": "1Gi"}}
+    node = {"metadata": {"name": "m2"}, "status": {"nodeInfo": {"swap": {"capacity": capacity}}}}
+    found = [each for each in examine(cluster(last=member, machines={"m2": node})) if each.check == "swap"]
+    assert len(found) == warns
+    for finding in found:
+        assert finding.what.startswith("safe-2:")
+        assert "memory request equal to its limit" in finding.remedy
