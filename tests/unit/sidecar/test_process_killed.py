@@ -10,8 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from .test_process_render import value
-
 pytestmark = pytest.mark.slow
 
 LOOPS = "{% set n = secret('size')|int %}{% for a in range(n) %}{% for b in range(n) %}{% endfor %}{% endfor %}{{ n }}"
@@ -21,6 +19,11 @@ RULES = json.dumps(
         {"path": "light", "format": "template", "template": "{{ secret('other') }}"},
     ]
 )
+
+
+def value(rig, name):
+    path = rig.mount / name
+    return path.read_bytes() if path.exists() else None
 
 
 def children(process):

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import json
 import random
 
 import pytest
 
 from sidecar.render import _inputs, template
-
-from .test_renderer import Pod, secret
 
 SECRETS = {"shop/a": {"value": b"b"}, "shop/b": {"value": b"2", "secret": b"3"}, "far/c": {"value": b"4"}}
 PLAIN = {
@@ -39,22 +36,3 @@ def test_jinja2_gives_the_same_result_with_only_the_readable_secrets():
     whole = [(text, text, list(SECRETS)) for text in texts]
     narrowed = [(text, text, _inputs.readable(text, list(SECRETS), "shop")) for text in texts]
     assert template.render_all("shop", SECRETS, narrowed) == template.render_all("shop", SECRETS, whole)
-
-
-def rules(text):
-    return json.dumps([{"path": "out", "format": "template", "template": text}])
-
-
-@pytest.mark.slow
-async def test_large_secrets_are_not_loaded_for_a_template_that_names_another(memory):
-    pod = Pod(memory, rules("{{ secret('db') }}"))
-    await pod.write(secret("shop/db"), secret("shop/large", value=b"x" * 10**6))
-    assert (memory / "out").read_text() == "v1"
-    assert list(pod.renderer.plan({"shop/db": secret("shop/db", 2)}, "shop").secrets) == ["shop/db"]
-
-
-@pytest.mark.slow
-async def test_template_that_reads_all_secrets_is_told_to_list_them(memory):
-    pod = Pod(memory, rules("{{ 'x' * (secrets|length * 10**9) }}"))
-    await pod.write(secret("shop/a", value=b"x" * 10**6), secret("shop/b", value=b"x" * 10**6))
-    assert '"secrets": [...]' in pod.failures["out"]

@@ -363,3 +363,20 @@ def test_no_repr_shows_a_value(memory):
 def test_the_checksum_in_a_manifest_of_an_earlier_release_still_counts():
     rule = RenderRule("app.env", "env", ("shop/db",))
     assert module.request_checksum(rule, "", "shop") == 2111145260
+
+
+def one_template(text):
+    return json.dumps([{"path": "out", "format": "template", "template": text}])
+
+
+async def test_large_secrets_are_not_loaded_for_a_template_that_names_another(memory):
+    pod = Pod(memory, one_template("{{ secret('db') }}"))
+    await pod.write(secret("shop/db"), secret("shop/large", value=b"x" * 10**6))
+    assert (memory / "out").read_text() == "v1"
+    assert list(pod.renderer.plan({"shop/db": secret("shop/db", 2)}, "shop").secrets) == ["shop/db"]
+
+
+async def test_template_that_reads_all_secrets_is_told_to_list_them(memory):
+    pod = Pod(memory, one_template("{{ 'x' * (secrets|length * 10**9) }}"))
+    await pod.write(secret("shop/a", value=b"x" * 10**6), secret("shop/b", value=b"x" * 10**6))
+    assert '"secrets": [...]' in pod.failures["out"]

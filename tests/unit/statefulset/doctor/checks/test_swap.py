@@ -6,7 +6,7 @@ import pytest
 
 from statefulset.doctor.findings import examine
 
-from .test_machines import cluster, pod
+from ..healthy import facts, installed
 
 
 @pytest.mark.parametrize(
@@ -14,11 +14,12 @@ from .test_machines import cluster, pod
     [(1 << 30, "256Mi", 0, True), (0, "256Mi", 0, False), (1, "1024Mi", 0, False), (1, "256Mi", 2_000_000_000, False)],
 )
 def test_warning_needs_swap_and_a_container_that_gets_it(capacity, requested, priority, warns):
-    member = pod("safe-2", "m2")
-    member["spec"]["priority"] = priority
-    member["spec"]["containers"][0]["resources"] = {"requests": {"memory": requested}, "limits": {"memory": "1Gi"}}
+    resources = {"requests": {"memory": requested}, "limits": {"memory": "1Gi"}}
+    spec = {"nodeName": "m2", "priority": priority, "containers": [{"image": "node:1", "resources": resources}]}
+    member = {"metadata": {"name": "safe-2"}, "spec": spec, "status": {"phase": "Running"}}
     node = {"metadata": {"name": "m2"}, "status": {"nodeInfo": {"swap": {"capacity": capacity}}}}
-    found = [each for each in examine(cluster(last=member, machines={"m2": node})) if each.check == "swap"]
+    cluster = facts(installed=installed(pods=[member], machines={"m2": node}))
+    found = [each for each in examine(cluster) if each.check == "swap"]
     assert len(found) == warns
     for finding in found:
         assert finding.what.startswith("safe-2:")
