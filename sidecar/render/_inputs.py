@@ -12,8 +12,9 @@ from typing import Final
 from sidecar.render import formats
 
 _LARGE_BYTES: Final = 1 << 20
-_STRING: Final = r"""(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+')"""
-_CODE: Final = rf"""(?:{_STRING}|[^{{}}"'])*+"""
+_STRING: Final = r"""(?:"(?>[^"\\]|\\.)*+"|'(?>[^'\\]|\\.)*+')"""
+_CODE: Final = r"""(?>"(?>[^"\\]|\\.)*+"|'(?>[^'\\]|\\.)*+'|[^{}"'])*+"""
+"""Strings, and any other text without braces."""
 _TAG_START: Final = re.compile(r"\{[{%#]")
 _TAG: Final = re.compile(r"\{#.*?#\}|\{\{" + _CODE + r"\}\}|\{%(?![-+\s]*raw)" + _CODE + r"(?<=%)\}", re.DOTALL)
 """A comment, an expression or a statement. Inner braces and `raw` change where tags end, so they do not match."""
