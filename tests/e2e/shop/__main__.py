@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import os
 import subprocess
 import sys
 from typing import Final
@@ -17,7 +18,9 @@ from ...lab import host
 from ..applications.__main__ import prepare
 from .shop import HERE, load_image
 
-# Every test gets a process, so these skip the imports of the outer conftest.py files and of other plugins.
+TESTS_PER_CPU: Final = 4
+"""With more at once, pods start so slowly that a right key misses Helm's timeout."""
+# Each running test has a process, so these skip the imports of the outer conftest.py files and of other plugins.
 PYTEST: Final = (
     *("env", "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1", sys.executable, "-m", "pytest", str(HERE), f"--confcutdir={HERE}"),
     *("-p", "xdist.plugin", "-p", "pytest_timeout", "-p", "pytest_asyncio.plugin", "--timeout=2400"),
@@ -34,7 +37,7 @@ def main() -> int:
     host.check()
     if not host.HELM[4].exists():
         raise host.UnavailableError("the shop needs Helm 4 (`tests/lab/install-helm`)")
-    workers = count_tests(arguments)
+    workers = min(count_tests(arguments), TESTS_PER_CPU * len(os.sched_getaffinity(0)))
     with contextlib.ExitStack() as closing:
         store = prepare(closing)
         load_image(store.lab)
