@@ -242,8 +242,9 @@ class Author(Answer, frozen=True, kw_only=True):
             "serviceaccount",
             "safesecret",
             "schedule",
+            "rotation",
             "undo",
-            description="schedule: the store, in a step of a rotation. undo: a canary was undone.",
+            description="schedule: the store began a rotation. rotation: it continued one. undo: a canary was undone.",
         ),
     ]
     name: Annotated[

@@ -23,6 +23,8 @@ Author = Annotated[str, Meta(max_length=MAX_AUTHOR_BYTES, pattern=LINE)]
 SAFESECRET: Final = "safesecret:"
 """It needs no name, because a SafeSecret has the name of its secret."""
 SCHEDULE: Final = "schedule:"
+ROTATION: Final = "rotation:"
+"""A later step of a rotation, which a user or a schedule has begun."""
 AUTOMATIC_UNDO: Final = "undo:"
 NODE_PREFIX: Final = "node "
 """Begins the actor of a command that a store node proposes on its own."""

@@ -72,7 +72,7 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
         open_grants=level >= Level.MARKS and keeps_grants and (old is None or old.open_grants),
         rotation=rotation,
         revoked=old.revoked if old is not None and keeps_grants else (),
-        author=_author(command, level),
+        author=_author(old, command, level),
         untouched=command.untouched,
     )
 
@@ -84,13 +84,17 @@ def check_grant_count(name: str, count: int, before: int, limits: Limits) -> Non
         raise refusal("too_large", message, "use * for the service account, or revoke some")
 
 
-def _author(command: c.Put, level: int) -> str:
+def _author(old: Record | None, command: c.Put, level: int) -> str:
     """Return the author of the new version. One from a backup keeps the author that it had there, or has none."""
     if level < Level.AUTHORS:
         return ""
     if command.author or command.restored_ms:
         return sys.intern(command.author)
-    return _authors.of_write(command.actor)
+    author = _authors.of_write(command.actor)
+    is_rotating = old is not None and old.rotation is not None and bool(old.rotation.step)
+    if author == _authors.SCHEDULE and is_rotating:
+        return _authors.ROTATION
+    return author
 
 
 def _grants(old: Record | None, command: c.Put, limits: Limits) -> tuple[str, ...]:

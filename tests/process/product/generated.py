@@ -71,7 +71,7 @@ class Generating(Operations):
     def _next_step(self, name):
         """Lets the leader take one. False if the store is too full for it."""
         _, current, upcoming = self._row(name)
-        secret = model.written_by(_stepped(self.state[name], current, upcoming, upcoming), "schedule")
+        secret = model.written_by(_stepped(self.state[name], current, upcoming, upcoming), "rotation")
         self.world.gate.write_text(f"{name} version {self.state[name].current.number}")
 
         def ended():

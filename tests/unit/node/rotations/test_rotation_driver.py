@@ -252,3 +252,15 @@ async def test_census_reads_every_page(world, monkeypatch):
     world.put()
     found = await census.Census(SimpleNamespace(request=request), "", world).of(world.record)
     assert [pod.name for pod in found] == list("abcde")
+
+
+@pytest.mark.parametrize("first", ["user:test", "schedule:"])
+async def test_only_a_step_that_a_schedule_begins_has_it_as_its_author(world, first):
+    if first == "schedule:":
+        world.put(overlap="1h", rotate_every="30d")
+        await world.run(1, 30 * DAY)
+    else:
+        world.start()
+    await world.run(12, 3600)
+    _, *steps = (*world.record.history, world.record)
+    assert [step.author for step in steps] == [first, "rotation:", "rotation:"]
