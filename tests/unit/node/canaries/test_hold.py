@@ -16,6 +16,7 @@ from node.canaries.trial import Trial
 from node.model.answers import blamed_namespace
 from node.model.levels import Level
 from node.rotations.census import Census
+from node.store import commands
 from node.store.rotation import NEXT, PREVIOUS, Rotation
 
 from .cluster import Pod, timestamp
@@ -132,6 +133,23 @@ def test_a_right_value_passes_in_two_observations(replicas: int) -> None:
     team.shop.begin()
     team.assert_reached_all()
     assert team.seconds < 300
+
+
+@pytest.mark.parametrize("purpose", ["", "join"])
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_a_second_write_waits_for_a_held_pod_of_its_own(replicas: int, purpose: str) -> None:
+    team = Team(replicas)
+    team.shop.begin()
+    team.shop.until(lambda: team.worker.with_value)
+    team.web.can_schedule = False
+    content = {"fields": (("value", 1),), "generation": 1, "write_id": b"three", "sealed": b"three"}
+    team.shop.do(commands.Put, name=NAME, grants=None, canary=True, purpose=purpose, **content)
+    version = team.shop.record.version
+    team.shop.run(20)
+    assert [first.workload for first in team.shop.record.trying.first_pods] == ["shop/Deployment/web"]
+    assert not any(version in pod.versions for pod in team.worker.created)
+    if purpose != "join":  # a patch takes over the pods of the waves
+        assert version not in team.reloader.versions
 
 
 def test_one_replica_is_restarted_once() -> None:

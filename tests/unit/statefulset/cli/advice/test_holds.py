@@ -7,13 +7,23 @@ import json
 import pytest
 
 from node.model.answers_consumers import Consumer, Consumers
+from node.model.attributes import KEPT
 from node.model.levels import Level
 from statefulset.cli.advice.canary_advice import ClusterView, PodDetails, advise
+from statefulset.cli.commands.seal import manifest
+from statefulset.cli.sealing import seal
+from statefulset.client.connection import Connection
 from statefulset.client.merge import Rollout
+from statefulset.controller.safesecrets import reconcile
+from statefulset.controller.safesecrets.secrets import SecretReconciler
+from statefulset.controller.store import Store
+from statefulset.kube.api import Api
+from statefulset.kube.endpoint import in_cluster
 
+from ..in_cluster import api
 from ..node_view import NAME, kubernetes
 
-__all__ = ["kubernetes"]  # fixtures
+__all__ = ["api", "kubernetes"]  # fixtures
 
 pytestmark = pytest.mark.slow
 
@@ -40,8 +50,7 @@ def test_a_workload_that_can_be_held_gets_only_the_plan(safe, kubernetes, web):
     assert said.splitlines() == [f"{PLAN}; follow it: safe rollout status {NAME} --wait"]
 
 
-@pytest.mark.parametrize("command", ["put", "apply"])
-@pytest.mark.parametrize(
+for_each_obstacle = pytest.mark.parametrize(
     ("web", "why"),
     [
         (RECREATE, "its update stops all its pods"),
@@ -52,6 +61,10 @@ def test_a_workload_that_can_be_held_gets_only_the_plan(safe, kubernetes, web):
         ({"level": Level.PAUSES}, "a hold needs storage level 15"),
     ],
 )
+
+
+@pytest.mark.parametrize("command", ["put", "apply"])
+@for_each_obstacle
 def test_what_cannot_be_held_is_named(safe, kubernetes, command, web, why):
     add_web(kubernetes, **web)
     if command == "put":
@@ -61,6 +74,23 @@ def test_what_cannot_be_held_is_named(safe, kubernetes, command, web, why):
         done = safe("apply", "-f", "-", stdin=json.dumps(declared).encode())
     assert done.code == 0
     assert f"payments/web can fail requests despite `hold=yes`: {why}" in done.error
+
+
+@for_each_obstacle
+def test_a_safesecret_names_what_cannot_be_held(kubernetes, api, server, tmp_path, web, why):
+    add_web(kubernetes, **web)
+    sealed = seal(kubernetes.node.sealing.public, NAME, {"value": b"two"})
+    resource = manifest(NAME, sealed, ("*/api",), KEPT, "Delete")
+    resource["spec"]["canary"] = True
+    api.cluster.put("raftsafe.io", "safesecrets", resource)
+    connection = Connection((server.url,), tmp_path / "ca.pem", tmp_path / "token")
+    with Store(connection, server.url, 30) as store:
+        reconciler = SecretReconciler(Api(in_cluster(*api.account("raftsafe/safe-control"))), store)
+        reconciler.reconcile(NAME)  # writes the value
+        reconciler.reconcile(NAME)  # follows its canary
+    (stored,) = api.cluster.list("raftsafe.io", "safesecrets", "payments")
+    message = reconcile.ready_condition(stored["status"])["message"]
+    assert f"payments/web can fail requests despite `hold=yes`: {why}" in message
 
 
 def test_a_node_that_does_not_know_the_option_is_named(kubernetes):
