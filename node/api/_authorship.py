@@ -13,13 +13,16 @@ from node.store import _authors, commands
 _SERVICE_ACCOUNT: Final = "system:serviceaccount:"
 
 
+def is_safe_control(actor: str, store_namespace: str) -> bool:
+    return actor == f"{_SERVICE_ACCOUNT}{store_namespace or _control.DEFAULT_NAMESPACE}:{_control.ACCOUNT}"
+
+
 def credit_safesecret(batch: commands.Batch, store_namespace: str) -> commands.Batch:
     """Name the SafeSecret as the author if this store's safe-control has sent the apply, as it does for nothing else.
 
     Only the authenticated identity decides, so this also holds for a safe-control of an earlier release.
     """
-    control = f"{_SERVICE_ACCOUNT}{store_namespace or _control.DEFAULT_NAMESPACE}:{_control.ACCOUNT}"
-    if batch.actor != control:
+    if not is_safe_control(batch.actor, store_namespace):
         return batch
     return commands.with_author(batch, _authors.SAFESECRET)
 

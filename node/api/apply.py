@@ -326,7 +326,7 @@ def _commands_for(
         and not repeats.lacks_pause(record, secret.pause)
         and (not compare or fields_equal(edit(record).fields, editor.decrypt(record)))
     ):
-        if _recognizes_revert(api, secret) and _shows_undone_pause(record):
+        if _recognizes_revert(api, secret) and _shows_undo_to_end(api, record, origin):
             # Only a write ends the report of an undo, for which a pipeline fails even after its value is reverted.
             context.current().changes[secret.name] = {"nothing_to_try": True}
             return [*editor.puts(record, Action.APPLY, edit)]
@@ -343,10 +343,19 @@ def _commands_for(
     return [_mark_provisional(put) if secret.generate and record is None else put for put in puts]
 
 
-def _shows_undone_pause(record: Record) -> bool:
-    """Return whether the secret's last version is the undo of a canary that had a pause."""
+def _shows_undo_to_end(api: AdminApi, record: Record, origin: Origin) -> bool:
+    """Return whether the secret reports an undo that ends when the restored values are declared."""
     canary = record.canary
-    return canary is not None and bool(canary.undone and canary.pause)
+    if canary is None or not canary.undone:
+        return False
+    if canary.pause:
+        return True
+    if api.services.store.level < Level.AUTHORS:
+        return False  # nodes before 0.10.0 write nothing
+    if canary.contents != "write":
+        return False  # no file reverts a rotation, so its failure stays visible
+    # safe-control also applies unchanged specs, which must not hide the undo of somebody's put.
+    return not _authorship.is_safe_control(origin["actor"], api.services.settings.namespace)
 
 
 def _without_needless_canary(api: AdminApi, record: Record | None, puts: list[commands.Put]) -> list[commands.Put]:

@@ -67,7 +67,20 @@ def _reverted_file_ends_the_canary(found: InStore) -> bool:
     return is_only_the_canary and found.old.is_on_trial and not found.new.is_on_trial
 
 
+def _reverted_file_ends_the_undo(found: InStore) -> bool:
+    canary = found.before.history.get("canary") or {}
+    if found.command.words[0] != "apply" or canary.get("state") != "undone":
+        return False
+    has_same_value = found.new.value == found.before.value
+    return found.changed == ["versions"] and has_same_value and not found.new.history.get("canary")
+
+
 ALLOWED: Final = (
+    Allowed(
+        "c263f047",
+        _reverted_file_ends_the_undo,
+        "In 0.9.0, applying the value that an undo had restored wrote nothing, so `safe rollout status` kept failing.",
+    ),
     Allowed(
         "c263f047",
         _reverted_file_ends_the_canary,

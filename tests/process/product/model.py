@@ -43,7 +43,6 @@ class Canary:
     pods: frozenset = frozenset()
     undone: bool = False
     pause: str = ""
-    undone_with_pause: bool = False
 
 
 @dataclass(frozen=True)
@@ -246,7 +245,7 @@ def apply(secret, fields, grants, window, canary, pause, **new):
     if secret is None or secret.deleted or secret.current.fields != fields or lacks_pause:
         word = "created" if secret is None or secret.deleted else "updated"
         return put(secret, fields, grants=grants, window=window, canary=canary, pause=pause, **new), word
-    if canary and secret.canary and secret.canary.undone_with_pause:  # a revert ends the report of that undo
+    if canary and secret.canary and secret.canary.undone:  # a revert ends the report of that undo
         return put(secret, fields, grants=grants, window=window, **new), "updated"
     after = secret
     if grants is not None:
@@ -264,7 +263,7 @@ def undo(secret):
     before = secret.find(trial.before)
     changes = {
         "window": trial.window,
-        "canary": replace(trial, undone=True, pause="", undone_with_pause=bool(trial.pause)),
+        "canary": replace(trial, undone=True, pause=""),
         "deleted": before.past == "deleted",
     }
     return written_by(_next_version(secret, before.fields, **changes), "undo")

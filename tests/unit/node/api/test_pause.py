@@ -10,6 +10,7 @@ from node.delivery import policy
 from node.model.answers import HIDDEN, Pause, PausedWorkload
 from node.model.levels import Level
 from node.store.canary import FirstPod
+from node.tokens.reviews import User
 
 from .backups import filled, other, restored
 from .canary_steps import PATH, admit, canary
@@ -417,3 +418,31 @@ async def test_revert_to_a_file_without_a_pause_ends_the_canary(api, paused, is_
 async def test_revert_has_the_result_of_an_older_node_until_all_are_upgraded(api, paused):
     await write(api, "apply", b"old", canary=True)
     assert (await canary(api))["version"] == 3
+
+
+@pytest.mark.parametrize("undoes_first", [False, True])
+async def test_revert_with_an_applier_has_a_canary_unless_an_undo_comes_first(api, undoes_first):
+    await api.call("PATCH", PATH, {"applier": "payments/applier"})
+    await write(api, "apply", b"new", **PAUSE)
+    if undoes_first:
+        await api.call("POST", f"{PATH}/undo")
+    assert (await write(api, "apply", b"old", **PAUSE)).status == 200
+    running = (await api.call("GET", PATH)).json["canary"]
+    if undoes_first:
+        assert running is None
+    else:
+        assert running["pause"] == "paused"
+
+
+async def test_unchanged_safesecret_does_not_hide_the_undo_of_a_put(api):
+    control = "system:serviceaccount:raftsafe:safe-control"
+
+    async def authenticate(token):
+        return User(control)
+
+    await write(api, "put", b"new", canary=True)
+    await api.call("POST", f"{PATH}/undo")
+    api.node.authorizer.authenticate = authenticate
+    api.node.authorizer.rights[control] = {("*", "*", "*", "*")}
+    assert (await write(api, "apply", b"old", canary=True)).status == 200
+    assert (await canary(api))["state"] == "undone"

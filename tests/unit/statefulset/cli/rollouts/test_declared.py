@@ -128,3 +128,18 @@ def test_undo_fails_a_pipeline_until_the_safesecret_is_reverted(safe, api, comma
     done = rollout(safe, command)
     assert done.code == code
     assert "the canary of version 2 was undone" in done.text + done.error
+
+
+@each_command
+def test_undo_fails_a_pipeline_until_the_file_is_reverted(safe, api, command):
+    def apply(value):
+        file = f"secrets: {{shop/db: {{value: {value}, canary: true}}}}"
+        return safe("apply", "-f", "-", stdin=file.encode())
+
+    apply("right")
+    apply("wrong")
+    safe("rollout", "undo", "shop/db")
+    assert rollout(safe, command).code == 1
+    apply("right")
+    assert rollout(safe, command).code == 0
+    assert "unchanged" in apply("right").text

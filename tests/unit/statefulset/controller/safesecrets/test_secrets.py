@@ -15,6 +15,7 @@ from node.model.attributes import KEPT
 from node.model.levels import Level
 from node.store import commands
 from node.store.command_bytes import encode
+from node.tokens.reviews import User
 from statefulset.cli.commands.seal import manifest
 from statefulset.cli.sealing import seal
 from statefulset.controller.safesecrets.secrets import POLL_SECONDS, RESYNC_SECONDS, SecretReconciler
@@ -277,7 +278,14 @@ def test_status_says_when_a_canary_starts_later(look: Any) -> None:
     assert "does not start" not in look(b"four", notBefore="2020-01-01")
 
 
-def test_a_revert_in_git_is_ready_at_once(look: Any, store: Store) -> None:
+def test_a_revert_in_git_is_ready_at_once(look: Any, store: Store, server, monkeypatch) -> None:
+    control = "system:serviceaccount:raftsafe:safe-control"  # anybody else's revert writes a version
+
+    async def authenticate(token):
+        return User(control)
+
+    monkeypatch.setattr(server.node.authorizer, "authenticate", authenticate)
+    server.node.authorizer.rights[control] = {("*", "*", "*", "*")}
     store.change("POST", "/v1/secrets/shop/db/undo")
     assert look(b"one") == "True Stored: version 3 is in the store"
 
