@@ -14,9 +14,11 @@ from collections.abc import Collection, Iterable
 
 import msgspec
 
+from node.canaries._bystanders import is_bystander
 from node.canaries.report import MAX_MESSAGE_CHARACTERS, MAX_REPORTED_PODS
 from node.model.answers import Standing
 from node.rotations.census import Pod
+from node.store.records import Record
 
 
 class Holds(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -46,6 +48,28 @@ def merged(announced: Iterable[object]) -> Holds:
             parts.append(msgspec.convert(each, Holds))
     answers = {pod: answer for part in parts for pod, answer in part.answers.items()}
     return Holds(can_hold=any(part.can_hold for part in parts), answers=answers)
+
+
+def reserved_pods(record: Record, active: Iterable[Record], pods: Iterable[Pod]) -> set[str]:
+    """Return the UIDs of the first pods of older canaries, which the restart for a pause must not replace.
+
+    Two pauses would otherwise replace each other's pod again and again. Only the newer one waits, so they never wait
+    for each other. A canary without a pause does not wait, because it has time limits.
+    """
+    canary = record.trying
+    if canary is None or not canary.is_paused:
+        return set()
+    by_uid = {pod.uid: pod for pod in pods}
+    reserved = set()
+    for other in active:
+        if other.trying is None or (other.trying.index, other.name) >= (canary.index, record.name):
+            continue
+        for first in other.trying.first_pods:
+            pod = by_uid.get(first.uid)
+            # Another team must not be able to delay a pause with a secret that the pod has not asked for.
+            if pod is not None and first.holds_place and not is_bystander(other.name, pod):
+                reserved.add(pod.uid)
+    return reserved
 
 
 def has_hold(pod: Pod) -> bool:

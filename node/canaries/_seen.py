@@ -40,6 +40,8 @@ class Seen:
     """The fields that the version changes. If they are not known, every pod counts as reading one."""
     holds: Holds | None = None
     """None unless the storage level allows holding pods."""
+    reserved: Set[str] = frozenset()
+    """The UIDs of other canaries' first pods that this one must leave running."""
 
     @property
     def canary(self) -> Canary:

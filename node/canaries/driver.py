@@ -313,6 +313,7 @@ class CanaryDriver:
             connected=connected,
             changes=self._changes.get(record.name),
             holds=self._holds_of(record),
+            reserved=_holds.reserved_pods(record, filter(None, map(self._store.get, self._trials)), pods.pods),
         )
         step = trial.next_step(seen)
         if isinstance(step, Undo):

@@ -53,6 +53,12 @@ class WorkloadView:
     readers: Readers | None = None
     may_hold: bool = False
     """Whether the storage level allows holds, and the workload is no bystander, whose check others cannot rely on."""
+    reserved: Set[str] = frozenset()
+    """The UIDs of other canaries' first pods that a restart must not replace."""
+
+    @property
+    def must_delay_restart(self) -> bool:
+        return self.can_restart_safely and any(pod.uid in self.reserved for pod in self.pods)
 
     @property
     def holds(self) -> bool:
@@ -199,7 +205,7 @@ class FirstPodWatch:
 
     def _idle_seconds(self, first: FirstPod, view: WorkloadView, now: float) -> float:
         pods = {(each.uid, each.scheduled, _has_started(each)) for each in view.pods}
-        progress = first, pods, bool(first.is_vacant and view.blocking)
+        progress = first, pods, bool(first.is_vacant and view.blocking), view.must_delay_restart
         if progress != self._progress:
             self._progress = progress
             self._progress_at = now
@@ -248,6 +254,9 @@ class FirstPodWatch:
 
     def _restart(self, first: FirstPod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
         """Ask for a restart by naming a pod without its UID. If that pod goes and no first pod comes, ask again."""
+        if view.must_delay_restart:
+            self.phase = Phase.OTHER_CANARY
+            return first._replace(evict="", evict_uid="")
         self.phase = Phase.NOT_RESTARTED
         if idle_seconds >= PROGRESS_TIMEOUT_SECONDS:
             hint = "check that safe-control is running, and its Events and quotas"

@@ -154,13 +154,16 @@ class StartupStage:
         listing: Listing,
         readers: Readers | None = None,
         may_hold: bool = False,
+        reserved: Set[str] = frozenset(),
     ) -> None:
         """Take in what first pods need. Call it after `follow`, if the storage level has them."""
         self._vacancies.staying = {pod.uid for pod in listing.pods if not is_leaving(pod)}
         states = _startup_states(health)
         connected = {uid for report in reports for uid in report.restartable or ()}
         self._vacancies.views = {
-            name: WorkloadView(update.pods, replicas.get(name), states, connected, listing.kept, readers, may_hold)
+            name: WorkloadView(
+                update.pods, replicas.get(name), states, connected, listing.kept, readers, may_hold, reserved
+            )
             for name, update in self.updates.items()
         }
 

@@ -412,6 +412,7 @@ class Trial:
                     seen.listing,
                     self._readers,
                     may_hold=seen.holds is not None,
+                    reserved=seen.reserved,
                 )
 
     def _follow_bystanders(self, seen: Seen) -> None:

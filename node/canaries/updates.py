@@ -35,6 +35,7 @@ class Phase(enum.StrEnum):
     GONE = "gone"
     NOT_EVICTED = "not_evicted"
     LAST = "last"
+    OTHER_CANARY = "other_canary"
 
 
 class Update:

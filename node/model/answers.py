@@ -117,6 +117,7 @@ LastCanary = Annotated[Canary | None, doc("null: there is no canary, or the last
 WORKLOAD_STATES: Final = {
     "not_restarted": "has not been restarted",
     "not_evicted": "has not made room for a first pod yet",
+    "other_canary": "is in another secret's canary, which must end first",
     "last": "stops its only pod, and so goes last",
     "gone": "was scaled to zero or deleted",
     "updating": "has yet to create its new pods",

@@ -66,7 +66,8 @@ class Pod:
     def start(self, ready: bool = True, tries: bool = True, notify: str = "http", verifies: bool = False) -> Pod:
         self.object["spec"]["nodeName"] = "worker"
         namespace = self.object["metadata"]["namespace"]
-        asked = Subscription(namespace, self.account, self.name, self.uid, want=frozenset({NAME}), pod_uid=self.uid)
+        want = frozenset({NAME, *self.cluster.other_secrets})
+        asked = Subscription(namespace, self.account, self.name, self.uid, want=want, pod_uid=self.uid)
         asked = dataclasses.replace(asked, notify_kind="restart" if self.restart else notify, verifies=verifies)
         if self.restart:
             asked = dataclasses.replace(asked, pinned=frozenset(names.ALL_PINNED), tries_at_startup=tries)
@@ -83,9 +84,12 @@ class Pod:
         version = max(sidecar.version_due(record, wall_ms).version, sidecar.held.get(NAME, 0))
         if version not in self.versions:
             self.versions.append(version)
-        sidecar.held = sidecar.placed = {NAME: version}
-        sidecar.is_new, sidecar.index, sidecar.at_ms = False, record.index, wall_ms
-        sidecar.report = m.Report(**{"told": record.index, **self.report})
+        others = [self.cluster.store.get(name) for name in self.cluster.other_secrets]
+        other_versions = {other.name: sidecar.version_due(other, wall_ms).version for other in others}
+        sidecar.held = sidecar.placed = {NAME: version, **other_versions}
+        index = max(each.index for each in (record, *others))
+        sidecar.is_new, sidecar.index, sidecar.at_ms = False, index, wall_ms
+        sidecar.report = m.Report(**{"told": index, **self.report})
         return sidecar.receipt(self.node)
 
     def add_init_container(self, **spec: str) -> dict[str, Any]:
@@ -120,6 +124,8 @@ class Pod:
 
 class Cluster(World):
     grants: tuple[str, ...] = ("shop/web", "shop/api")
+    other_secrets: tuple[str, ...] = ()
+    """What all pods use besides NAME."""
 
     def __init__(self, level: int = NEWEST) -> None:
         self.listed: list[Pod] = []
@@ -134,9 +140,9 @@ class Cluster(World):
         self.put(b"one")
         self.step(FIRST_REPORT_DELAY_SECONDS)
 
-    def put(self, value: bytes, canary: bool = False, pause: bool = False) -> None:
+    def put(self, value: bytes, canary: bool = False, pause: bool = False, name: str = NAME) -> None:
         content = {"fields": (("value", 1),), "generation": 1, "write_id": value, "sealed": value}
-        self.do(c.Put, name=NAME, grants=self.grants, canary=canary, pause=pause, **content)
+        self.do(c.Put, name=name, grants=self.grants, canary=canary, pause=pause, **content)
 
     def do(self, kind: Any, **more: Any) -> dict[str, Any]:
         return super().do(kind, **{"t": int(self.now * 1000), **more})

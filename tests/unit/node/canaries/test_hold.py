@@ -137,10 +137,11 @@ def test_a_right_value_passes_in_two_observations(replicas: int) -> None:
 
 @pytest.mark.parametrize("purpose", ["", "join"])
 @pytest.mark.parametrize("replicas", [1, 3])
-def test_a_second_write_waits_for_a_held_pod_of_its_own(replicas: int, purpose: str) -> None:
+@pytest.mark.parametrize("stage", ["", "all"])
+def test_a_second_write_waits_for_a_held_pod_of_its_own(replicas: int, purpose: str, stage: str) -> None:
     team = Team(replicas)
     team.shop.begin()
-    team.shop.until(lambda: team.worker.with_value)
+    team.shop.until(lambda: team.worker.with_value and team.shop.record.trying.restart_stage == stage)
     team.web.can_schedule = False
     content = {"fields": (("value", 1),), "generation": 1, "write_id": b"three", "sealed": b"three"}
     team.shop.do(commands.Put, name=NAME, grants=None, canary=True, purpose=purpose, **content)
@@ -148,8 +149,8 @@ def test_a_second_write_waits_for_a_held_pod_of_its_own(replicas: int, purpose: 
     team.shop.run(20)
     assert [first.workload for first in team.shop.record.trying.first_pods] == ["shop/Deployment/web"]
     assert not any(version in pod.versions for pod in team.worker.created)
-    if purpose != "join":  # a patch takes over the pods of the waves
-        assert version not in team.reloader.versions
+    # A patch takes over the pods of the waves, and `safe` warns of that.
+    assert (version in team.reloader.versions) == (purpose == "join")
 
 
 def test_one_replica_is_restarted_once() -> None:
