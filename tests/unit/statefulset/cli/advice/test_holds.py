@@ -9,6 +9,9 @@ import pytest
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.attributes import KEPT
 from node.model.levels import Level
+from node.store import commands
+from node.store.canary import FirstPod
+from node.store.command_bytes import encode
 from statefulset.cli.advice.canary_advice import ClusterView, PodDetails, advise
 from statefulset.cli.commands.seal import manifest
 from statefulset.cli.sealing import seal
@@ -41,6 +44,13 @@ def add_web(kubernetes, replicas=1, kind="Deployment", notify="restart", holds=T
         if kind == "Deployment":
             pod["metadata"]["labels"] = {"pod-template-hash": "5d8f"}
             pod["metadata"]["ownerReferences"][0].update(kind="ReplicaSet", name="web-5d8f")
+
+
+def admit(node, **pods):
+    node.raft.index += 1
+    origin = {"rid": node.raft.index.to_bytes(16, "big"), "t": 1, "actor": "node safe-0"}
+    command = commands.Admit(**origin, name=NAME, index=node.store.get(NAME).index, wave=1, **pods)
+    node.store.apply(node.raft.index, encode(command, node.store.level))
 
 
 @pytest.mark.parametrize("web", [{}, {"replicas": 3}, {"replicas": 2, "kind": "StatefulSet"}])
@@ -91,6 +101,33 @@ def test_a_safesecret_names_what_cannot_be_held(kubernetes, api, server, tmp_pat
     (stored,) = api.cluster.list("raftsafe.io", "safesecrets", "payments")
     message = reconcile.ready_condition(stored["status"])["message"]
     assert f"payments/web can fail requests despite `hold=yes`: {why}" in message
+
+
+@pytest.mark.parametrize(
+    ("command", "holds", "is_warned"),
+    [
+        (["patch"], True, True),
+        (["patch", "--canary"], True, True),
+        (["patch"], False, False),
+        (["put", "--canary"], True, False),
+    ],
+)
+def test_a_second_write_names_the_pods_that_get_it_before_a_held_pod(
+    safe, kubernetes, tmp_path, command, holds, is_warned
+):
+    if holds:
+        add_web(kubernetes)
+    kubernetes.add("cache", notify="signal", verify=True)
+    cache = f"payments/{kubernetes.lists['pods'][-1]['metadata']['name']}"
+    assert safe("put", NAME, "--canary", stdin=b"two").code == 0
+    admit(kubernetes.node, first_pods=(FirstPod("payments/Deployment/web", "payments/api", 0, uid="new"),))
+    admit(kubernetes.node, pod=cache)
+    (tmp_path / "value").write_text("three")
+    done = safe(*command, NAME, "--from-file", f"value={tmp_path / 'value'}")
+    assert done.code == 0
+    assert (f"before a held pod has passed verify with it: {cache};" in done.error) == is_warned
+    assert (f"safe rollout undo {NAME}" in done.error) == is_warned
+    assert (PLAN in done.error) == (command[0] == "put")
 
 
 def test_a_node_that_does_not_know_the_option_is_named(kubernetes):
