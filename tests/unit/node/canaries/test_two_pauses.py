@@ -6,8 +6,8 @@ import pytest
 
 from node.store import commands
 
+from .holding import Web
 from .shop import STEP_SECONDS, Shop
-from .test_hold import Web
 from .world import NAME
 
 OTHER = "shop/mail"
