@@ -162,9 +162,26 @@ def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | 
     advice = canary_advice.advise(rollout, cluster, listed)
     plan = _describe_plan(advice, rollout, len(whole_restarts.with_first_pod(listed)))
     if whole_restarts.holding(listed) and not rollout.is_paused and not any(map(canaries.is_in_wave, rollout.counted)):
-        plan = _HOLD_PLAN
+        plan = _describe_hold(listed)
     warnings = [*_describe_bypassed_hold(rollout, listed), *advice.warnings]
     return _Notes(plan, warnings, is_paused=rollout.is_paused)
+
+
+def _describe_hold(consumers: Consumers) -> str:
+    """Promise the hold only for the fields that a held pod reads, because `verify` proves nothing about the others."""
+    holding = [pod for pod in consumers.consumers if pod.holds]
+    if any(pod.gets_all_fields for pod in holding):
+        return _HOLD_PLAN
+    covered = {field for pod in holding for field in pod.named_fields}
+    others_read_more = any(
+        pod.gets_all_fields or not covered.issuperset(pod.named_fields) for pod in consumers.consumers
+    )
+    if not others_read_more:
+        return _HOLD_PLAN
+    fields = output.few(sorted(covered), MAX_NAMES_SHOWN)
+    return (
+        f"if it changes a field that a pod with `hold=yes` reads ({fields}), {_HOLD_PLAN}; verify covers no other field"
+    )
 
 
 def _describe_bypassed_hold(rollout: Rollout, consumers: Consumers) -> list[str]:

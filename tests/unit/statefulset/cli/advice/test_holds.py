@@ -13,6 +13,7 @@ from node.store import commands
 from node.store.canary import FirstPod
 from node.store.command_bytes import encode
 from statefulset.cli.advice.canary_advice import ClusterView, PodDetails, advise
+from statefulset.cli.advice.canary_notes import _describe_hold
 from statefulset.cli.commands.seal import manifest
 from statefulset.cli.sealing import seal
 from statefulset.client.connection import Connection
@@ -58,6 +59,17 @@ def test_a_workload_that_can_be_held_gets_only_the_plan(safe, kubernetes, web):
     add_web(kubernetes, **web)
     said = safe("put", NAME, "--canary", stdin=b"two").error
     assert said.splitlines() == [f"{PLAN}; follow it: safe rollout status {NAME} --wait"]
+
+
+def test_no_hold_is_promised_for_a_field_that_only_a_worker_reads():
+    def plan(worker_field):
+        common = {"namespace": "payments", "kind": "Deployment", "gets_all_fields": False}
+        web = Consumer(**common, workload="web", named_fields=("key",), holds=True)
+        worker = Consumer(**common, workload="worker", named_fields=(worker_field,))
+        return _describe_hold(Consumers(consumers=(web, worker)))
+
+    assert plan("key") == PLAN
+    assert plan("queue").startswith("if it changes a field that a pod with `hold=yes` reads (key), ")
 
 
 for_each_obstacle = pytest.mark.parametrize(
