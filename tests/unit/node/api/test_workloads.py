@@ -135,6 +135,7 @@ async def test_sidecars_are_listed(api):
             "pinned": [],
             "notify_kind": "http",
             "verifies": False,
+            "holds": False,
             "tries_at_startup": False,
             "named": [],
             "left_out": 0,

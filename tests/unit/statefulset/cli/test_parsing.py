@@ -10,6 +10,7 @@ import pytest
 from statefulset.cli.parsing import REPEATABLE_OPTIONS
 from statefulset.cli.run import run
 from statefulset.cli.spellings import long_name
+from statefulset.client.errors import ClientError
 
 from .every_command import EVERY
 
@@ -74,7 +75,7 @@ def test_an_option_that_is_taken_once_and_given_twice_gets_a_note(
     words: tuple[str, ...], capfd: pytest.CaptureFixture[str]
 ) -> None:
     *path, option = words
-    with contextlib.suppress(click.UsageError):  # about the value, or what else is missing
+    with contextlib.suppress(click.UsageError, ClientError):  # about the value, or what else is missing
         EVERY[tuple(path)].make_context("safe", [f"{option}=name", f"{option}=name"])
     assert f"{option} is given more than once; the last one is used" in capfd.readouterr().err
 
