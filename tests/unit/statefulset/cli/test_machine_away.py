@@ -103,7 +103,8 @@ def test_doctor_names_the_kubernetes_node_before_it_is_not_ready(safe: Any, api:
     done = safe("doctor", "--timeout", "120")
     assert done.code == 0, done.error + done.text
     summary, _, findings = done.text.partition("\n\n")
-    first = " ".join(re.split(r"\n(?=\S)", findings)[0].split())
+    problems = [entry for entry in re.split(r"\n(?=\S)", findings) if entry.startswith(("warn", "FAIL"))]
+    first = " ".join(problems[0].split())
     assert summary.startswith("warn machines (Kubernetes node m2 does not respond)")
     assert "safe-0 is unreachable" in first and "after 15m" in first and first.endswith("`safe replace safe-0`")
 
