@@ -172,7 +172,7 @@ def _unchangeable(session: Session, sources: Sequence[Object]) -> list[Object]:
     """
     found = []
     for source in sources:
-        if source.kind not in _RUN_ONCE or source.hooks:  # a hook is created anew each time
+        if source.kind not in _RUN_ONCE or source.hooks:  # a hook is recreated each time
             continue
         try:
             live = session.get(_RUN_ONCE[source.kind].one(source.namespace, source.name))
