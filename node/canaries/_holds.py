@@ -1,53 +1,68 @@
-"""Tells the leader of a canary about the pods with `hold=yes`. Pure.
+"""Decides the first stage of a canary, for pods with `hold=yes`. Pure.
 
 Such a pod is *held* if it starts with a version on trial: its sidecar keeps it from becoming Ready until `verify` has
 passed. A wrong value costs nothing there, so a workload that holds gets its first pod before any other pod gets the
 version (_vacancies.py). That first pod is *verified* once it is Ready and its sidecar reports it healthy.
-
-A report's fields are released and cannot grow, so each node announces a Holds beside it.
 """
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Collection, Iterable
-
-import msgspec
+from collections.abc import Iterable, Set
+from dataclasses import replace
 
 from node.canaries._bystanders import is_bystander
-from node.canaries.report import MAX_MESSAGE_CHARACTERS, MAX_REPORTED_PODS
-from node.model.answers import Standing
+from node.canaries._hold_facts import has_hold
+from node.canaries._seen import Seen
+from node.canaries._undo import Undo
+from node.canaries.cut_off import CutOffPods
+from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Rollback
+from node.canaries.startup import StartupStage, WorkloadStep, needs_restart
 from node.rotations.census import Pod
 from node.store.records import Record
 
 
-class Holds(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What the sidecars of one secret report about holds."""
+class HoldStage:
+    """Keeps one version from all pods but a held one. The workloads in `excused` were unhealthy before the canary."""
 
-    can_hold: bool = False
-    """Whether the replacement of some connected pod would be held. The leader needs it while it has no list of pods."""
-    answers: dict[str, str] = {}
-    """The last answer of `verify` in the first few pods that are held for the secret, by namespace/name."""
+    def __init__(self, startup: StartupStage, cut_off: CutOffPods, began: float) -> None:
+        """The trial keeps `startup` and `cut_off` current. `began` is when this leader first saw the version."""
+        self._startup = startup
+        self._cut_off = cut_off
+        self._began = began
+
+    def awaits_held_pod(self, seen: Seen, excused: Set[str]) -> bool:
+        """Return whether no further pod may get the version, because a workload that holds has yet to verify it."""
+        canary = seen.canary
+        if seen.holds is None or not needs_restart(seen.record):
+            return False
+        if canary.accounts or self._startup.has_verified(canary):
+            return False
+        if seen.holds.can_hold and (seen.listing.is_pending or seen.listing.error):
+            return True  # only a list can show whether that pod's workload takes part
+        if any(pod.restarts and has_hold(pod) for pod in self._cut_off.recent):
+            return True  # its workload takes part once it has connected again, or counts as cut off
+        return self._startup.has_holding_workload(canary, excused)
+
+    def next_step(self, seen: Seen, excused: Set[str]) -> WorkloadStep | Rollback | None:
+        """Return the next step while `awaits_held_pod`."""
+        if not seen.all_reported or seen.listing.is_pending:
+            return None
+        if not seen.listing.error:
+            return self._startup.next_holding_step(seen.canary, excused)
+        if seen.canary.is_paused or seen.now - max(self._began, seen.listing.began) < PROGRESS_TIMEOUT_SECONDS:
+            return None
+        return Rollback(f"the API server does not list the pods: {seen.listing.error}")
 
 
-def announcement(standings: Collection[Standing]) -> object:
-    """Return what a node announces about its connected pods."""
-    held = [pod for pod in standings if pod.held_version][:MAX_REPORTED_PODS]
-    own = Holds(
-        can_hold=any(pod.holds and pod.tries_at_startup and not pod.outside_canary for pod in standings),
-        answers={f"{pod.namespace}/{pod.pod}": pod.held[:MAX_MESSAGE_CHARACTERS] for pod in held},
-    )
-    return msgspec.to_builtins(own)
-
-
-def merged(announced: Iterable[object]) -> Holds:
-    """Combine the announcements of all nodes."""
-    parts = []
-    for each in announced:
-        with contextlib.suppress(msgspec.ValidationError):  # a node before 0.10.0 announces none
-            parts.append(msgspec.convert(each, Holds))
-    answers = {pod: answer for part in parts for pod, answer in part.answers.items()}
-    return Holds(can_hold=any(part.can_hold for part in parts), answers=answers)
+def with_hold(undo: Undo, seen: Seen) -> Undo:
+    """Add to the reason for an undo that its pod was held, and what `verify` answered."""
+    answer = seen.holds.answers.get(undo.pod) if seen.holds else None
+    if answer is None:
+        return undo
+    why = f"{undo.why}; the pod was held, and never became Ready"
+    if answer not in undo.why:
+        why += f" (verify: {answer})"
+    return replace(undo, why=why)
 
 
 def reserved_pods(record: Record, active: Iterable[Record], pods: Iterable[Pod]) -> set[str]:
@@ -70,8 +85,3 @@ def reserved_pods(record: Record, active: Iterable[Record], pods: Iterable[Pod])
             if pod is not None and first.holds_place and not is_bystander(other.name, pod):
                 reserved.add(pod.uid)
     return reserved
-
-
-def has_hold(pod: Pod) -> bool:
-    """Return whether the pod's spec has `hold=yes`."""
-    return pod.verifies and pod.status is not None and pod.status.has_hold

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Set
 from dataclasses import dataclass
 from functools import cached_property
 
-from node.canaries._holds import Holds
+from node.canaries._hold_facts import Holds
 from node.canaries.health import Listing
 from node.canaries.replicas import Replicas
 from node.canaries.report import CanaryReport

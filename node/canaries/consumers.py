@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from node.canaries._bystanders import is_bystander
-from node.canaries._holds import has_hold
+from node.canaries._hold_facts import has_hold
 from node.canaries.cut_off import must_connect
 from node.canaries.health import OBSERVATION_SECONDS, STATUS_DELAY_SECONDS
 from node.canaries.observer import CONTROL_ACCOUNT, DEFAULT_NAMESPACE

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import Any, Final
 
-from node.canaries import _holds
+from node.canaries import _hold_facts, _holds
 from node.canaries._commands import audited_command as audited_command  # noqa: PLC0414  # it is released here
 from node.canaries._commands import log_step
 from node.canaries._seen import Seen
@@ -229,7 +229,7 @@ class CanaryDriver:
             for record in active:
                 standings = await self._connected(record)
                 digests[record.name] = digests_of(standings)
-                holds[record.name] = _holds.announcement(standings)
+                holds[record.name] = _hold_facts.announcement(standings)
                 reports[record.name] = await self._report_on(record, standings)
             self._last_reports = reports
             encoded = {name: encode_report(report) for name, report in reports.items()}
@@ -320,10 +320,10 @@ class CanaryDriver:
             return trial.explain(record, step, pods, self._secrets_of)
         return step
 
-    def _holds_of(self, record: Record) -> _holds.Holds | None:
+    def _holds_of(self, record: Record) -> _hold_facts.Holds | None:
         if self._store.level < Level.AUTHORS:
             return None
-        return _holds.merged(by_secret.get(record.name) for by_secret in self._announced("canary_holds").values())
+        return _hold_facts.merged(by_secret.get(record.name) for by_secret in self._announced("canary_holds").values())
 
     def _secrets_of(self, pod: Pod) -> list[Record]:
         """Return the secrets that a pod names, and the first ones of its namespace."""

@@ -20,7 +20,7 @@ from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Final
 
-from node.canaries._holds import has_hold
+from node.canaries._hold_facts import has_hold
 from node.canaries.health import HolderState
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Rollback
 from node.canaries.readers import Readers

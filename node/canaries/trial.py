@@ -25,14 +25,14 @@ from typing import Final
 
 from node.canaries._bystanders import UNNAMED, Bystanders
 from node.canaries._failures import ReportedFailures
-from node.canaries._holds import has_hold
+from node.canaries._holds import HoldStage, with_hold
 from node.canaries._pause import PausedWave, PauseStatus
 from node.canaries._seen import Seen
 from node.canaries._suspects import Suspects
 from node.canaries._undo import Undo
 from node.canaries.cut_off import CUT_OFF, CutOffPods
 from node.canaries.health import HolderState, Listing, PodHealth, facts_of
-from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Admission, CanaryProgress, Rollback
+from node.canaries.progress import Admission, CanaryProgress, Rollback
 from node.canaries.readers import Readers
 from node.canaries.replicas import Replicas
 from node.canaries.report import CanaryReport
@@ -59,17 +59,6 @@ def _unscheduled_readers(secret: str, listing: Listing) -> set[str]:
     return waiting.difference(pod.group for pod in listing.pods if pod.scheduled)
 
 
-def _with_hold(undo: Undo, seen: Seen) -> Undo:
-    """Add to the reason for an undo that its pod was held, and what `verify` answered."""
-    answer = seen.holds.answers.get(undo.pod) if seen.holds else None
-    if answer is None:
-        return undo
-    why = f"{undo.why}; the pod was held, and never became Ready"
-    if answer not in undo.why:
-        why += f" (verify: {answer})"
-    return replace(undo, why=why)
-
-
 class Trial:
     """Combines the waves, the pods' health and the startup stage for one secret, on one leader. Times are monotonic
     seconds.
@@ -90,6 +79,7 @@ class Trial:
         self._startup = StartupStage()
         self._unhealthy = AlreadyUnhealthy(skipped)
         self._cut_off = CutOffPods()
+        self._hold = HoldStage(self._startup, self._cut_off, now)
         self._bystanders = Bystanders()
         self._suspects = Suspects()
         self._unawaited: list[Pod] = []
@@ -137,9 +127,9 @@ class Trial:
             return None  # a new leader cannot tell yet whose failures count
         wave_step = self._decide_waves(seen)
         if isinstance(wave_step, Undo):
-            return _with_hold(wave_step, seen)
+            return with_hold(wave_step, seen)
         if self._health.failure:
-            return _with_hold(Undo(self._health.failure, self._health.failed_pod), seen)
+            return with_hold(Undo(self._health.failure, self._health.failed_pod), seen)
         step = self._advance(seen, wave_step)
         if isinstance(step, Rollback):
             return Undo(step.why)  # the startup stage gives up on a workload, and blames no pod
@@ -178,8 +168,9 @@ class Trial:
             return self._with_findings(seen.record, seen.listing, first_pod_step)
         if self._awaits_list(seen):
             return None
-        if self._awaits_held_pod(seen):
-            return self._with_findings(seen.record, seen.listing, self._decide_hold(seen))
+        if self._hold.awaits_held_pod(seen, self._excused_workloads):
+            hold_step = self._hold.next_step(seen, self._excused_workloads)
+            return self._with_findings(seen.record, seen.listing, hold_step)
         if seen.canary.is_paused:
             return self._decide_pause(seen, wave_step)
         if wave_step is None:
@@ -189,29 +180,6 @@ class Trial:
             return self._with_findings(seen.record, seen.listing, wave_step)
         startup_step = self._decide_startup(seen.record, seen.listing, seen.now, seen.may_restart_together)
         return self._with_findings(seen.record, seen.listing, self._cut_off.hold(startup_step))
-
-    def _awaits_held_pod(self, seen: Seen) -> bool:
-        """Return whether no further pod may get the version, because a workload that holds has yet to verify it."""
-        canary = seen.canary
-        if seen.holds is None or not needs_restart(seen.record):
-            return False
-        if canary.accounts or self._startup.has_verified(canary):
-            return False
-        if seen.holds.can_hold and (seen.listing.is_pending or seen.listing.error):
-            return True  # only a list can show whether that pod's workload takes part
-        if any(pod.restarts and has_hold(pod) for pod in self._cut_off.recent):
-            return True  # its workload takes part once it has connected again, or counts as cut off
-        return self._startup.has_holding_workload(canary, self._excused_workloads)
-
-    def _decide_hold(self, seen: Seen) -> Step | None:
-        """Return the next step while `_awaits_held_pod`."""
-        if not seen.all_reported or seen.listing.is_pending:
-            return None
-        if not seen.listing.error:
-            return self._startup.next_holding_step(seen.canary, self._excused_workloads)
-        if seen.canary.is_paused or seen.now - max(self._began, seen.listing.began) < PROGRESS_TIMEOUT_SECONDS:
-            return None
-        return Rollback(f"the API server does not list the pods: {seen.listing.error}")
 
     def _advance_first_pods(self, seen: Seen) -> WorkloadStep | Rollback | None:
         """Return the next step of the first pods that have been asked for. It needs current knowledge of all pods."""

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.canaries._holds import Holds
+from node.canaries._hold_facts import Holds
 from node.canaries._seen import Seen
 from node.canaries.health import Listing
 from node.canaries.holders import Holdings
