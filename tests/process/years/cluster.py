@@ -47,7 +47,9 @@ class Cluster:
         def attempt() -> subprocess.CompletedProcess[str]:
             (member,) = self.kubelet.pods(MEMBERS[0])
             socket = member.volume("run") / "admin/admin.sock"
-            return shell(script, self.plane.folder, **self.host.environment(), SAFE_ADMIN_SOCKET=socket)
+            # With a trap, bash does not exec its last command, so libfaketime removes its files from /dev/shm.
+            trapped = f"trap : EXIT\n{script}"
+            return shell(trapped, self.plane.folder, **self.host.environment(), SAFE_ADMIN_SOCKET=socket)
 
         return until(attempt, script, ignore=(AssertionError, ValueError)).stdout
 

@@ -51,6 +51,17 @@ class Host:
         }
 
 
+def remove_faketime_files(pid: int) -> None:
+    """Removes the shared memory of a process that has ended.
+
+    libfaketime 0.9.10 ignores FAKETIME_DISABLE_SHM, and does not clean up after an exec or a kill.
+    """
+    if Path(f"/proc/{pid}").exists():  # another process has this ID by now
+        return
+    for name in (f"faketime_shm_{pid}", f"sem.faketime_sem_{pid}"):
+        Path("/dev/shm", name).unlink(missing_ok=True)
+
+
 def replace(path: Path, text: str) -> None:
     """Gives a file this content in one step."""
     if not path.exists() or path.read_text() != text:

@@ -27,7 +27,7 @@ from statefulset.kube.endpoint import ACCOUNT
 
 from ...fakes.reserved_port import reserved_port
 from ..integrations.programs import HOST, PATH
-from .host import Host, replace
+from .host import Host, remove_faketime_files, replace
 from .plane import Plane
 
 Document = dict[str, Any]
@@ -169,6 +169,7 @@ class Pod:
             self._restart_at[name] = time.monotonic() + BACK_OFF_SECONDS
         ended = {"exitCode": code, "reason": "Error", "message": self.log(name).read_text()[-2048:]}
         if time.monotonic() > self._restart_at[name]:
+            remove_faketime_files(self._processes[name].pid)
             del self._processes[name], self._restart_at[name]
         return {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": ended}}
 
@@ -220,4 +221,5 @@ class Pod:
         for process in self._processes.values():
             process.kill()
             process.wait()
+            remove_faketime_files(process.pid)
         shutil.rmtree(self._folder, ignore_errors=True)
