@@ -11,7 +11,7 @@ from node.model import queries, routes
 from statefulset import output
 from statefulset.cli import arguments, options, parsing
 from statefulset.cli.running import _process, _variables
-from statefulset.client.errors import usage
+from statefulset.client.errors import ClientError, usage
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
@@ -63,8 +63,19 @@ def run(items: Sequence[str], namespace: str | None, timeout: float) -> None:
         raise usage("there is no command after --", _SEPARATOR_HINT)
     selection = _variables.select(items, namespace)
     with options.client(timeout) as client:
-        secrets = {name: _reveal(client, name, selection.fields_of(name)) for name in selection.secrets}
+        secrets = {name: _reveal_selected(client, name, selection) for name in selection.secrets}
     _process.become(command, _variables.assign(selection, secrets))
+
+
+def _reveal_selected(client: Client, name: str, selection: _variables.Selection) -> dict[str, bytes]:
+    try:
+        return _reveal(client, name, selection.fields_of(name))
+    except ClientError as error:
+        if error.code == "not_found":
+            # The store's error is about a field's name, which a user who wrote `SECRET as NAME` has never typed.
+            stored = client.get(routes.GET_SECRET, name).data
+            _variables.check_default_field(selection, name, [field.name for field in stored.fields])
+        raise
 
 
 def _reveal(client: Client, name: str, fields: Sequence[str]) -> dict[str, bytes]:

@@ -6,11 +6,12 @@ start unattended. Here a user can correct the command, so a collision is refused
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from sidecar.settings import _keys, render_rules
 from sidecar.settings.render_rules import ALL_FIELDS, RenderRule, Variable
+from sidecar.wire.names import PLAIN_FIELD
 from statefulset.cli.running._reserved import is_reserved
 from statefulset.client.errors import REFUSED, ClientError, usage
 from statefulset.injector.annotations import qualified_name
@@ -64,8 +65,21 @@ def _parse(text: str) -> Sequence[Variable]:
     return rule.variables or [Variable(secret) for secret in rule.secrets]
 
 
+def check_default_field(selection: Selection, secret: str, fields: Collection[str]) -> None:
+    """Raise ClientError if `SECRET as NAME` selects nothing, because the secret has only these other fields."""
+    if PLAIN_FIELD in fields:
+        return
+    for item in selection.items:
+        if item.secret == secret and item.field == PLAIN_FIELD and item.name != PLAIN_FIELD:
+            message = f"{secret} has no field named {PLAIN_FIELD}, which `as {item.name}` takes by default"
+            hint = f"choose a field with '{secret}:FIELD as {item.name}'; its fields are: {', '.join(sorted(fields))}"
+            raise ClientError(message, code="not_found", exit_code=REFUSED, hint=hint)
+
+
 def assign(selection: Selection, secrets: Secrets) -> dict[str, bytes]:
     """Return the value of each variable. Raises ClientError."""
+    for secret in selection.secrets:
+        check_default_field(selection, secret, secrets[secret].keys())
     explicit = [item for item in selection.items if item.name]
     implicit = list(_implicit(selection, secrets))
     named_fields = {(item.secret, item.field) for item in explicit}

@@ -84,3 +84,12 @@ def test_a_forgotten_separator_is_named_whichever_option_the_program_has(safe, o
     assert done.code == 2
     assert "put -- before your own command" in done.error
     assert "hunter2" not in done.error
+
+
+@pytest.mark.parametrize("others", [[], ["db"], ["db:user"]])
+def test_renaming_a_secret_with_named_fields_asks_for_the_field(safe, others):
+    done = safe("run", "-n", "shop", *others, "db as KEY", "--", "echo", "started")
+    assert done.code == 1
+    assert done.text == ""
+    assert "shop/db has no field named value, which `as KEY` takes by default" in done.error
+    assert "'shop/db:FIELD as KEY'; its fields are: password, user" in done.error
