@@ -172,8 +172,23 @@ def _nothing_moved(scene: Scene, workloads: Sequence[Workload], kept: set[str]) 
         what = f'nothing would use the store: no pod template in the input has `{INJECT}: "true"`'
         yield Finding("references", "FAIL", what, "find the key for pod annotations in `helm show values CHART`")
     elif kept and not any(_uses_store(scene, each) for each in workloads if each.asks):
-        what = f"nothing would use the store: the pods still read {few(sorted(kept))} from Kubernetes"
-        yield Finding("references", "FAIL", what, f"list the Secrets in the pod annotation {REPLACE}")
+        still_read = f"the pods still read {few(sorted(kept))} from Kubernetes"
+        remedy = f"list the Secrets in the pod annotation {REPLACE}"
+        reasons = {why for each in workloads if each.asks for why in _why_use_is_unknown(scene, each)}
+        if reasons:
+            what = f"{still_read}, and whether they also use the store cannot be checked: {few(sorted(reasons))}"
+            yield Finding("references", "skipped", what, f"to move them, {remedy}")
+        else:
+            yield Finding("references", "FAIL", f"nothing would use the store: {still_read}", remedy)
+
+
+def _why_use_is_unknown(scene: Scene, workload: Workload) -> Iterator[str]:
+    """Yield why a workload may have grants, or name secrets, that `_uses_store` cannot see."""
+    for listed in (scene.stored.get(workload.source.namespace), scene.other_grants):
+        if isinstance(listed, Unknown):
+            yield listed.why
+    if workload.unchecked:
+        yield workload.unchecked
 
 
 def _uses_store(scene: Scene, workload: Workload) -> bool:

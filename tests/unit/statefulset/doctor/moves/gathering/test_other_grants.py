@@ -50,3 +50,13 @@ def test_a_team_is_told_what_could_not_be_checked(safe, server):
     (finding,) = findings(safe, "secrets", workload())
     assert finding["level"] == "skipped"
     assert "other namespaces cannot be checked" in finding["what"]
+
+
+@pytest.mark.parametrize("listable", ["shop", "another"])
+def test_grants_that_cannot_be_listed_neither_fail_nor_pass_the_references(safe, server, listable):
+    server.node.authorizer.rights[ADMIN] = {("*", "safesecrets", listable, "*")}
+    manifest = workload(pod={"containers": [{"name": "app", "envFrom": [{"secretRef": {"name": "db"}}]}]})
+    manifest += "\n---\n" + json.dumps({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}})
+    (finding,) = findings(safe, "references", manifest)
+    assert finding["level"] == "skipped"
+    assert "shop/db from Kubernetes, and whether they also use the store cannot be checked" in finding["what"]
