@@ -22,7 +22,15 @@ from msgspec.structs import replace
 from node.api import _authorship, audit, auth, blank_fields, content_checks, context, repeats
 from node.api.admin_api import UNCHANGED_RESULT, AdminApi, Call, effects_on_secret, raise_if_rejected
 from node.api.logins import password_fields
-from node.api.values import GENERATE_COST, check_passwords, check_stored, check_write, comparer, decrypt_version
+from node.api.values import (
+    GENERATE_COST,
+    RepeatGuard,
+    check_passwords,
+    check_stored,
+    check_write,
+    comparer,
+    decrypt_version,
+)
 from node.certificates import checks, pem
 from node.editor import Edited, Editor
 from node.errors import Rejected, Retry
@@ -303,7 +311,7 @@ def build_batch(
 
 
 def _keeping_way_back(api: AdminApi, record: Record | None, change: commands.Part) -> commands.Part:
-    """Only a value whose canary was undone is written again by a repeated apply."""
+    """A value whose canary was undone is written again by each repeated apply."""
     if isinstance(change, commands.Put) and change.canary:
         return repeats.keeping_way_back(record, change, comparer(api, change.name))
     return change
@@ -326,10 +334,11 @@ def _commands_for(
         and not repeats.lacks_pause(record, secret.pause)
         and (not compare or fields_equal(edit(record).fields, editor.decrypt(record)))
     ):
-        if _recognizes_revert(api, secret) and _shows_undo_to_end(api, record, origin):
+        if _shows_undo_to_end(api, secret, record, origin):
             # Only a write ends the report of an undo, for which a pipeline fails even after its value is reverted.
             context.current().changes[secret.name] = {"nothing_to_try": True}
-            return [*editor.puts(record, Action.APPLY, edit)]
+            puts = editor.puts(record, Action.APPLY, edit)
+            return [RepeatGuard(api, secret.name).keeping_way_back(put) for put in puts]
         if editor.needs_version(record, change := secret.over(WINDOW_KEPT)):
             return [*editor.puts(record, Action.SET_ACCESS, editor.settings_edit(change))]
         return metadata_changes(secret, record, origin, api.services.store.level)
@@ -343,12 +352,15 @@ def _commands_for(
     return [_mark_provisional(put) if secret.generate and record is None else put for put in puts]
 
 
-def _shows_undo_to_end(api: AdminApi, record: Record, origin: Origin) -> bool:
-    """Return whether the secret reports an undo that ends when the restored values are declared."""
+def _shows_undo_to_end(api: AdminApi, secret: Declared, record: Record, origin: Origin) -> bool:
+    """Return whether the secret reports an undo that ends when the restored values are declared.
+
+    The declaration need not ask for a canary, because the reverted commit may be the one that added `canary: true`.
+    """
     canary = record.canary
     if canary is None or not canary.undone:
         return False
-    if canary.pause:
+    if canary.pause and _recognizes_revert(api, secret):
         return True
     if api.services.store.level < Level.AUTHORS:
         return False  # nodes before 0.10.0 write nothing

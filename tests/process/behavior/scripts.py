@@ -52,6 +52,8 @@ def scripts(seed: int, count: int) -> Iterator[Script]:
     yield first, trial, trial, rollback
     reverted_file = {"secrets": {NAME: {"value": first.stdin, "canary": True}}}
     yield first, trial, Command("apply -f -", json.dumps(reverted_file))
+    without_canary = {"secrets": {NAME: {"value": first.stdin}}}
+    yield first, trial, Command(f"rollout undo {NAME}"), Command("apply -f -", json.dumps(without_canary))
     yield first, *[right] * 11, rollback  # more versions than the history keeps
     large_first, large = (Command(each.line, each.stdin.ljust(2000)) for each in (first, right))
     yield Command("quota set demo --bytes 5500"), large_first, large, large, rollback  # room for two versions

@@ -163,6 +163,14 @@ def test_a_secret_that_the_chart_drops_is_kept_and_can_return_after_its_deletion
     assert release.password() == NEW_PASSWORD and release.get("secrets/db")["type"] == "kubernetes.io/basic-auth"
 
 
+def test_an_undone_canary_does_not_make_equal_copies_differ(plane, tmp_path):
+    release = Release(plane, tmp_path)
+    release.move()
+    release.run(f"printf {NEW_PASSWORD} | safe patch {release.name} --field password --canary")
+    release.run(f"safe rollout undo {release.name}")
+    assert "helm upgrade" in release.changes_nothing()
+
+
 def test_a_stale_value_is_never_imported(plane, tmp_path):
     release = Release(plane, tmp_path).moved()
     release.changes_nothing()

@@ -434,15 +434,54 @@ async def test_revert_with_an_applier_has_a_canary_unless_an_undo_comes_first(ap
         assert running["pause"] == "paused"
 
 
-async def test_unchanged_safesecret_does_not_hide_the_undo_of_a_put(api):
+@pytest.mark.parametrize("tried", [{"canary": True}, PAUSE])
+async def test_revert_that_also_drops_the_canary_ends_the_report_of_the_undo(api, tried):
+    await write(api, "apply", b"new", **tried)
+    await api.call("POST", f"{PATH}/undo")
+    for query, result in (("?dry_run=true", "updated"), ("", "updated"), ("", "unchanged")):
+        [entry] = (await write(api, "apply", b"old", query)).json["secrets"]
+        assert entry["result"] == result
+    assert (await api.call("GET", PATH)).json["canary"] is None
+    assert holders(api, b"old") == PODS
+
+
+@pytest.mark.level(Level.PAUSES)
+@pytest.mark.parametrize(
+    ("declared", "result"), [({}, "unchanged"), ({"canary": True}, "unchanged"), (PAUSE, "updated")]
+)
+async def test_revert_after_an_undo_has_the_result_of_an_older_node(api, paused, declared, result):
+    await api.call("POST", f"{PATH}/undo")
+    [entry] = (await write(api, "apply", b"old", **declared)).json["secrets"]
+    assert entry["result"] == result
+
+
+@pytest.mark.parametrize("declared", [{}, {"canary": True}])
+async def test_reverts_keep_the_last_different_value_in_the_history(api, declared):
+    await write(api, "apply", b"good")
+    for _ in range(5):
+        await write(api, "apply", b"wrong", canary=True)
+        await api.call("POST", f"{PATH}/undo")
+        await write(api, "apply", b"good", **declared)
+    assert (await api.call("GET", f"{PATH}/value?version=1")).status == 200
+
+
+async def test_revert_after_an_undo_is_accepted_above_a_quota(api, paused):
+    await api.call("POST", f"{PATH}/undo")
+    assert (await api.call("PATCH", "/v1/quotas", {"namespace": "payments", "bytes": 1})).status == 200
+    assert (await write(api, "apply", b"old")).status == 200
+    assert (await api.call("GET", PATH)).json["canary"] is None
+
+
+@pytest.mark.parametrize(("tried", "declared"), [({"canary": True}, {"canary": True}), (PAUSE, {})])
+async def test_unchanged_safesecret_does_not_hide_the_undo_of_a_put(api, tried, declared):
     control = "system:serviceaccount:raftsafe:safe-control"
 
     async def authenticate(token):
         return User(control)
 
-    await write(api, "put", b"new", canary=True)
+    await write(api, "put", b"new", **tried)
     await api.call("POST", f"{PATH}/undo")
     api.node.authorizer.authenticate = authenticate
     api.node.authorizer.rights[control] = {("*", "*", "*", "*")}
-    assert (await write(api, "apply", b"old", canary=True)).status == 200
+    assert (await write(api, "apply", b"old", **declared)).status == 200
     assert (await canary(api))["state"] == "undone"
