@@ -5,7 +5,9 @@ Each attempt therefore has a *marker* in the volume, which only a kill leaves be
 fits into a full volume.
 
 One kill can have any cause, so the template is tried again, in a process of its own. After the second, it is
-*suspended*: it fails without an attempt, until its text or one of its secrets changes, or the sidecar restarts.
+*suspended*: it fails without an attempt. After the third, so is every template with a marker, because the pod may have
+no memory for any. A suspension ends by itself, since the application may have caused the kills. Its time counts from
+the newest marker, so it also ends for an init container that keeps exiting at its deadline.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ from __future__ import annotations
 import binascii
 import contextlib
 import os
+import time
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -20,6 +23,12 @@ from sidecar.files import tree
 from sidecar.render.formats import Secrets
 
 _PREFIX: Final = "..rendering-"
+_SHORT_WAIT_SECONDS: Final = 60
+_LONG_WAIT_SECONDS: Final = 15 * 60
+"""The kubelet delays a restart by up to 5 minutes, and resets that delay once the container has run for 10."""
+_MAX_DOUBLINGS: Final = 4
+_MAX_SPREAD: Final = 0.5
+"""A long wait grows by up to this share, so that the sidecars of a workload are not all killed together."""
 
 
 class Crashes:
@@ -30,23 +39,23 @@ class Crashes:
         self._left_behind: set[str] = set()
         with contextlib.suppress(OSError):
             self._left_behind = {name for name in os.listdir(root) if name.startswith(_PREFIX)}
-        self._suspended: dict[str, int] = {}
-        """For each suspended template, the hash of its text and secrets."""
+        self._first_inputs: dict[str, int] = {}
+        """For each template with a marker, the hash of its text and secrets when this process first saw them."""
+        self._spread = _MAX_SPREAD * os.urandom(1)[0] / 256
 
-    def is_suspect(self, path: str) -> bool:
-        return bool(self._markers(path))
+    def kills(self, path: str) -> int:
+        """Return how often the sidecar was killed in this template's attempts, since the last that it survived."""
+        return len(self._markers(path))
 
     def suspends(self, path: str, template: str, secrets: Secrets) -> bool:
         """Decide whether the template must fail without an attempt."""
-        if not self.is_suspect(path):
+        if not self.kills(path):
             return False
         values = frozenset((name, *field) for name, fields in secrets.items() for field in fields.items())
         inputs = hash((template, values))
-        if len(self._markers(path)) > 1:
-            self._suspended[path] = inputs
-        elif self._suspended.get(path) != inputs:
-            self._suspended.pop(path, None)
-        return path in self._suspended
+        has_changed = inputs != self._first_inputs.setdefault(path, inputs)
+        wait = _wait_seconds(self.kills(path), self._all_kills(), has_changed, self._spread)
+        return self._seconds_since_kill() < wait
 
     @contextlib.contextmanager
     def attempt(self, paths: Iterable[str]) -> Iterator[None]:
@@ -61,10 +70,22 @@ class Crashes:
             self._remove(markers)
 
     def on_survived(self, paths: Iterable[str]) -> None:
-        """Clear the templates of a finished plan. A suspended one keeps a marker, so one kill suspends it again."""
+        """Clear the templates of an attempt that has ended."""
         for path in paths:
-            kept = 1 if path in self._suspended else 0
-            self._remove(self._markers(path)[kept:])
+            self._remove(self._markers(path))
+            self._first_inputs.pop(path, None)
+
+    def _all_kills(self) -> int:
+        """The first kill leaves a marker for each template of its process, and every further kill leaves one."""
+        templates = {name.rpartition("-")[0] for name in self._left_behind}
+        return 1 + len(self._left_behind) - len(templates)
+
+    def _seconds_since_kill(self) -> float:
+        newest = 0.0
+        for name in self._left_behind:
+            with contextlib.suppress(OSError):
+                newest = max(newest, os.stat(f"{self._root}/{name}").st_mtime)
+        return abs(time.time() - newest)  # the clock may have been set back
 
     def _markers(self, path: str) -> list[str]:
         return [name for name in self._left_behind if name.startswith(_prefix(path))]
@@ -74,6 +95,17 @@ class Crashes:
         for name in markers:
             with contextlib.suppress(OSError):
                 os.unlink(f"{self._root}/{name}")
+
+
+def _wait_seconds(own_kills: int, all_kills: int, has_changed: bool, spread: float) -> float:
+    """Return for how long after the last kill a template is suspended."""
+    if has_changed:
+        # A correction should apply at once, but a secret that changes often must not keep the sidecar down.
+        return 0 if all_kills <= 3 else _LONG_WAIT_SECONDS
+    if all_kills <= 2:
+        return 0 if own_kills == 1 else _SHORT_WAIT_SECONDS
+    doublings = min(max(own_kills - 3, 0), _MAX_DOUBLINGS)
+    return _LONG_WAIT_SECONDS * 2.0**doublings * (1 + spread)
 
 
 def _prefix(path: str) -> str:

@@ -48,8 +48,8 @@ OUTDATED_CHECKSUM: Final = 0
 """The checksum of a file that is kept although it is outdated, so that the next plan renders it again."""
 
 _SUSPENDED: Final = (
-    "the sidecar was killed twice while it rendered this file, so the next attempt waits until one of its secrets "
-    "changes; if it was OOMKilled, raise the memory limit of the pod or the sidecar"
+    "the sidecar was killed twice or more while it rendered templates, so it tries this one again later; "
+    "if it was OOMKilled, raise the memory limit of the pod or the sidecar"
 )
 
 Changes = Mapping[str, Secret | None]
@@ -369,12 +369,15 @@ async def render_templates(plan: RenderPlan, own_namespace: str, crashes: Crashe
         else:
             plan.templates.append((path, template, names))
     groups = [plan.templates]
-    if any(map(crashes.is_suspect, paths)):
-        groups = [[source] for source in plan.templates]
+    if any(map(crashes.kills, paths)):
+        # The likeliest cause goes last, so that it cannot keep the others from being cleared.
+        ordered = sorted(plan.templates, key=lambda source: crashes.kills(source[0]))
+        groups = [[source] for source in ordered]
     for group in groups:
-        with crashes.attempt(path for path, _, _ in group):
+        attempted = [path for path, _, _ in group]
+        with crashes.attempt(attempted):
             plan = await _render_group(replace(plan, templates=group), own_namespace)
-    crashes.on_survived(paths)
+        crashes.on_survived(attempted)
     return plan
 
 
