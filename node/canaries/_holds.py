@@ -7,18 +7,15 @@ version (_vacancies.py). That first pod is *verified* once it is Ready and its s
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Set
+from collections.abc import Set
 from dataclasses import replace
 
-from node.canaries._bystanders import is_bystander
 from node.canaries._hold_facts import has_hold
 from node.canaries._seen import Seen
 from node.canaries._undo import Undo
 from node.canaries.cut_off import CutOffPods
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Rollback
 from node.canaries.startup import StartupStage, WorkloadStep, needs_restart
-from node.rotations.census import Pod
-from node.store.records import Record
 
 
 class HoldStage:
@@ -63,25 +60,3 @@ def with_hold(undo: Undo, seen: Seen) -> Undo:
     if answer not in undo.why:
         why += f" (verify: {answer})"
     return replace(undo, why=why)
-
-
-def reserved_pods(record: Record, active: Iterable[Record], pods: Iterable[Pod]) -> set[str]:
-    """Return the UIDs of the first pods of older canaries, which the restart for a pause must not replace.
-
-    Two pauses would otherwise replace each other's pod again and again. Only the newer one waits, so they never wait
-    for each other. A canary without a pause does not wait, because it has time limits.
-    """
-    canary = record.trying
-    if canary is None or not canary.is_paused:
-        return set()
-    by_uid = {pod.uid: pod for pod in pods}
-    reserved = set()
-    for other in active:
-        if other.trying is None or (other.trying.index, other.name) >= (canary.index, record.name):
-            continue
-        for first in other.trying.first_pods:
-            pod = by_uid.get(first.uid)
-            # Another team must not be able to delay a pause with a secret that the pod has not asked for.
-            if pod is not None and first.holds_place and not is_bystander(other.name, pod):
-                reserved.add(pod.uid)
-    return reserved

@@ -58,7 +58,18 @@ class WorkloadView:
 
     @property
     def must_delay_restart(self) -> bool:
-        return self.can_restart_safely and any(pod.uid in self.reserved for pod in self.pods)
+        """Whether a restart would take away a reserved pod, whose canary would then need a restart of its own."""
+        reserved = [pod for pod in self.pods if pod.uid in self.reserved]
+        if not reserved or self.replicas is None or not self.replicas.keeps_old_pod:
+            return False
+        # A StatefulSet stops a pod before it creates the successor, which can therefore serve both canaries.
+        return self.holds or reserved[0].kind != "StatefulSet"
+
+    @property
+    def expects_successor(self) -> bool:
+        """Whether it is a StatefulSet that creates a pod as soon as a terminating one is gone."""
+        is_scaling_down = self.replicas is not None and len(self.pods) > self.replicas.desired
+        return not is_scaling_down and any(pod.kind == "StatefulSet" and is_leaving(pod) for pod in self.pods)
 
     @property
     def holds(self) -> bool:
@@ -195,6 +206,8 @@ class FirstPodWatch:
             vacancy = first._replace(uid="", outcome="", steps=steps)
             return self._fill(vacancy, view, idle_seconds=0.0)
         if first.awaits_restart and not view.can_restart_safely:
+            if view.must_delay_restart and not _candidates(first, view):
+                return first._replace(evict="", outcome="dropped")  # it asks again when the other canary has ended
             if not _has_new_pod(first, view):
                 self.phase = Phase.NOT_RESTARTED
                 return first
@@ -239,6 +252,9 @@ class FirstPodWatch:
         evicted = view.pod(first.evict_uid)
         if first.steps and (new or (evicted is not None and is_disrupted(evicted))):
             self.phase = Phase.PENDING  # the value is not the cause, and it is still untried in this workload
+            return first
+        if not first.steps and view.expects_successor and idle_seconds < PROGRESS_TIMEOUT_SECONDS:
+            self.phase = Phase.PENDING  # as right after an undo; the successor fills the vacancy, so no pod has to go
             return first
         self.phase = Phase.NOT_EVICTED
         if evicted is None and _needs_restart(first, view, idle_seconds):

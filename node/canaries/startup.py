@@ -109,6 +109,8 @@ class StartupStage:
         """Those that keep taking part while they have no connected pod."""
         self._vacancies = Vacancies(self.updates, self._rank)
         self._bystanders: Set[str] = frozenset()
+        self._delayed: str | None = None
+        """The workload that a pause would restart, if that did not replace another canary's first pod."""
         self._began: float | None = None
         self._progress: object = None
         """The admissions and the phases of the admitted workloads, as last seen. Only compared for equality."""
@@ -179,7 +181,10 @@ class StartupStage:
 
     def waiting_for(self, canary: Canary) -> dict[str, Phase]:
         """Return the phase of each workload whose first pod is awaited, and of those that go last."""
-        return self._vacancies.phases(canary) | dict.fromkeys(canary.last, Phase.LAST)
+        phases = self._vacancies.phases(canary) | dict.fromkeys(canary.last, Phase.LAST)
+        if canary.is_paused and self._delayed is not None:
+            phases[self._delayed] = Phase.OTHER_CANARY
+        return phases
 
     def blocking_pods(self, canary: Canary) -> dict[str, tuple[str, ...]]:
         """Return the pods that hold each StatefulSet up, if a replacement of them would get the version."""
@@ -230,17 +235,24 @@ class StartupStage:
 
         `web_server` is a workload that gets a first pod even if it cannot spare one.
         """
+        self._delayed = None
         if awaits_first_pod(canary):
             return self._step_beside_awaited(canary, excused)
         if web_server and self._vacancies.needs_restart(web_server, canary, excused):
-            return _step_to(canary, self._vacancies.open_by_restart(web_server, canary))
+            return self._restart_for_pause(web_server, canary)
         step = _step_to(canary, self._vacancies.open(canary, excused))
         if step is not None or has_wave_pod:
             return step
         last_resort = self._vacancies.last_resort(canary, excused)
         if last_resort is None:
             return None
-        return _step_to(canary, self._vacancies.open_by_restart(last_resort, canary))
+        return self._restart_for_pause(last_resort, canary)
+
+    def _restart_for_pause(self, name: str, canary: Canary) -> WorkloadStep | None:
+        if self._vacancies.views[name].must_delay_restart:
+            self._delayed = name
+            return None
+        return _step_to(canary, self._vacancies.open_by_restart(name, canary))
 
     def expects_first_pod(
         self, canary: Canary, excused: Set[str], *, has_wave_pod: bool, web_server: str | None = None

@@ -40,9 +40,9 @@ class Web(Workload):
         pod.container["ready"] = True
         running = {"running": {"startedAt": timestamp(self.shop.now)}}
         pod.object["status"]["initContainerStatuses"] = [{"name": "safe", "ready": False, "state": running}]
-        if pod.versions == [2] and self.shop.record.trying:
+        if pod.versions == [self.shop.new_version] and self.shop.record.trying:
             self.held[pod] = self.shop.now
-            pod.report = {"told": 0, "held": self.answer or REFUSED, "held_for": {NAME: 2}}
+            pod.report = {"told": 0, "held": self.answer or REFUSED, "held_for": {NAME: self.shop.new_version}}
         else:
             set_sidecar_ready(pod, True)
 
@@ -51,10 +51,10 @@ class Web(Workload):
             super()._run(pod, age)
         elif not self.answer:
             del self.held[pod]
-            pod.report = {"verified": {NAME: 2}}
+            pod.report = {"verified": {NAME: self.shop.new_version}}
             set_sidecar_ready(pod, True)
         elif self.answer != REFUSED and self.shop.now - self.held[pod] >= self.within:
-            pod.report = {"unwell": self.answer, "held": self.answer, "held_for": {NAME: 2}}
+            pod.report = {"unwell": self.answer, "held": self.answer, "held_for": {NAME: self.shop.new_version}}
 
 
 def set_sidecar_ready(pod: Pod, is_ready: bool) -> None:
