@@ -248,6 +248,7 @@ class FileWriter:
             self._notifier.on_files_written(update.index, changed or misses_version, changed and notify)
         if self._hold is not None:
             self._hold.on_files_written(update.index, update.trials)
+        self._warn_of_ignored_hold(update, app_started)
         for warning in self._renderer.new_warnings(plan):
             log(f"warning: {warning}")
         # `hidden` has the secrets whose path a rendered file uses. `unrendered` has those whose current value is
@@ -255,6 +256,12 @@ class FileWriter:
         hidden = self._renderer.hidden(own_namespace)
         unrendered = self._renderer.unrendered(plan)
         self._listener.on_written(update, plan.dropped, swapped, plan.failures, hidden, unrendered)
+
+    def _warn_of_ignored_hold(self, update: FilesUpdate, app_started: bool) -> None:
+        """Report a store that cannot hold the pod. A `safe` or safe-control of an older release does not."""
+        is_first_set = self.files.manifest.complete and not app_started
+        if self._settings.holds and is_first_set and update.trials is None:
+            log("warning: hold=yes has no effect on this start: the storage level is too low; see `safe status`")
 
     def _unused_changes(self, update: FilesUpdate, own_namespace: str, plan: RenderPlan) -> frozenset[str]:
         """Return the changed secrets for which the application does not need a restart."""

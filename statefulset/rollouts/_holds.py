@@ -9,6 +9,7 @@ from node.model.answers import Standing
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import JOB_KINDS, NotHeld
 from node.model.levels import Level
+from statefulset.client.decoding import to_json
 from statefulset.client.merge import Rollout, full_name
 
 _EXPLANATIONS: Final[dict[str, str]] = {
@@ -18,17 +19,27 @@ _EXPLANATIONS: Final[dict[str, str]] = {
 }
 _RELOADS: Final = "its running pods reload the value, and only a new pod is held; use `raftsafe.io/notify: restart`"
 _OLD_SIDECAR: Final = "its sidecar is older than 0.10.0; upgrade the sidecar's image, and run `kubectl rollout restart`"
+_OLD_NODE: Final = "can fail requests even if it has `hold=yes`: a store node is older than 0.10.0; upgrade the store"
 
 
 def gaps(rollout: Rollout, consumers: Consumers) -> Iterator[tuple[Consumer, str]]:
     """Yield each such pod, with a sentence about its workload that lacks its subject."""
     connected = {full_name(pod): pod for pod in rollout.pods if pod.connected}
     for pod in consumers.consumers:
-        if not pod.holds or pod.leaving or pod.kind in JOB_KINDS:
+        if pod.leaving or pod.kind in JOB_KINDS:
+            continue
+        if _may_have_unreported_hold(pod):
+            yield pod, _OLD_NODE
+        if not pod.holds:
             continue
         why = _why_not_held(pod, connected.get(f"{pod.namespace}/{pod.pod}"))
         if why:
             yield pod, f"can fail requests despite `hold=yes`: {why}"
+
+
+def _may_have_unreported_hold(pod: Consumer) -> bool:
+    """A node before 0.10.0 omits `holds`, and keeps the store below the level that a hold needs."""
+    return pod.verifies and pod.pinned and "holds" not in to_json(pod)
 
 
 def _why_not_held(pod: Consumer, reported: Standing | None) -> str:

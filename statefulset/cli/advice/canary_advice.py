@@ -24,6 +24,7 @@ from node.model.pods import has_probe, holds, probes_only_port
 from node.model.renamed import accept_keywords
 from node.model.workloads import not_replaced
 from statefulset.client import canaries
+from statefulset.client.decoding import amended
 from statefulset.client.merge import Rollout, full_name
 from statefulset.controller.restarting.plan import Workload
 from statefulset.injector.restart import wants_restart
@@ -113,8 +114,10 @@ def advise(rollout: Rollout, cluster: ClusterView, consumers: Consumers | None =
 def _with_ignored_hold(consumer: Consumer, cluster: ClusterView) -> Consumer:
     """Add the `hold=yes` that the user sees in a pod, and that a node before 0.10.0 does not report."""
     details = cluster.pods.get(f"{consumer.namespace}/{consumer.pod}")
-    if consumer.holds or not consumer.verifies or details is None or not holds(details.pod, ""):
+    if consumer.holds or not consumer.verifies or details is None:
         return consumer
+    if not holds(details.pod, ""):
+        return amended(consumer, holds=False)  # this is known now, so no warning has to allow for a hold
     return replace(consumer, holds=True, not_held=NotHeld.LEVEL)
 
 

@@ -47,13 +47,14 @@ async def test_ordinary_start_needs_no_application_and_no_quorum(rig, node, star
     node.trials = trials
     node.stale = True
     assert not is_ready(rig.mount)
-    await start()
+    process = await start()
     await wait_until(lambda: rig.status().get("complete"))
     assert is_ready(rig.mount)
     node.trials = {"shop/key": 3}
     node.put("shop/key", 3, {"value": b"later"})
     await wait_until(lambda: rig.status()["secrets"]["shop/key"] == 3)
     assert is_ready(rig.mount), "a running pod is never held"
+    assert ("hold=yes has no effect" in await kill(process)) == (trials is None)
 
 
 async def test_wrong_value_is_reported_and_its_undo_releases_nothing(rig, node, start, application, wait_until):

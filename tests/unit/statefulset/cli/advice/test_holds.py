@@ -17,6 +17,7 @@ from statefulset.cli.advice.canary_notes import _describe_hold
 from statefulset.cli.commands.seal import manifest
 from statefulset.cli.sealing import seal
 from statefulset.client.connection import Connection
+from statefulset.client.decoding import decode
 from statefulset.client.merge import Rollout
 from statefulset.controller.safesecrets import reconcile
 from statefulset.controller.safesecrets.secrets import SecretReconciler
@@ -156,6 +157,18 @@ def test_a_node_that_does_not_know_the_option_is_named(kubernetes):
     )
     advice = advise(Rollout(NAME, 2, [], []), cluster, Consumers(consumers=(listed,)))
     assert "a hold needs storage level 15" in "\n".join(advice.warnings)
+
+
+@pytest.mark.parametrize("sees_pod", [False, True])
+def test_such_a_node_is_named_unless_the_pod_is_seen_to_have_no_hold(kubernetes, sees_pod):
+    kubernetes.add(notify="restart", verify=True)
+    details = PodDetails(kubernetes.lists["pods"][0], ("Deployment", "web"), None)
+    cluster = ClusterView({"payments/web-0": details} if sees_pod else {})
+    listed = {"namespace": "payments", "pod": "web-0", "kind": "Deployment", "workload": "web"}
+    listed |= {"notify_kind": "restart", "verifies": True, "pinned": True}
+    advice = advise(Rollout(NAME, 2, [], []), cluster, decode({"consumers": [listed]}, Consumers, "safe-0"))
+    is_named = "a store node is older than 0.10.0" in "\n".join(advice.warnings)
+    assert is_named != sees_pod
 
 
 def test_a_workload_without_a_check_is_advised_to_hold(safe, kubernetes):
