@@ -195,6 +195,7 @@ class Restorer:
         self._notes: list[Note] = []
         """The first notes about affected rotations and canaries. `_notes_count` counts all of them."""
         self._notes_count = 0
+        self._has_noted_authors = False
         self._untouched: set[tuple[str, str]] = set()
         """The backup's own notes, as (name, note), about secrets whose values this restore does not write."""
         self.duplicates = Duplicates()
@@ -223,10 +224,21 @@ class Restorer:
         for saved in entries:
             if step := steps.get(saved.name):
                 self._tally.add(step, in_backup=True)
+                self._note_lost_author(saved, step)
                 if self._comparison.is_from_other_store():
                     self.duplicates.add(saved, step)
                 if step.action not in ("restored", "replaced") and not self._is_same_in_standby(step):
                     self._untouched.update((saved.name, note) for note in saved.notes)
+
+    def _note_lost_author(self, saved: BackupEntry, step: RestoreStep) -> None:
+        """Say that the store cannot keep authors yet. A note for each secret would crowd out the others."""
+        if self._store.level >= Level.AUTHORS or self._has_noted_authors:
+            return
+        if saved.saved.author and step.action in ("restored", "replaced"):
+            self._has_noted_authors = True
+            note = f"like all secrets, it is restored without its author, which needs storage level {Level.AUTHORS}"
+            self._notes.append(Note(name=saved.name, note=note))
+            self._notes_count += 1
 
     def _is_same_in_standby(self, step: RestoreStep) -> bool:
         """Return whether a secret with an applier needs no change, but pods still have it from the backup's store."""
