@@ -36,11 +36,12 @@ class Application:
 
         self._server = HTTPServer(("127.0.0.1", 0), Handler, bind_and_activate=False)
         self._server.server_bind()
+        self.port = self._server.server_port
         self._thread = threading.Thread(target=self._server.serve_forever, args=(0.05,), daemon=True)
 
     def settings(self, within: int = 1) -> dict[str, str]:
         """Return the variables that the webhook gives a sidecar that checks this application."""
-        rule = f"http GET http://127.0.0.1:{self._server.server_port}/ within={within} delay=0 timeout=60 hold=yes"
+        rule = f"http GET http://127.0.0.1:{self.port}/ within={within} delay=0 timeout=60 hold=yes"
         return dict(read_options({"raftsafe.io/verify": rule}, "shop").environment)
 
     def listen(self) -> None:

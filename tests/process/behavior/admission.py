@@ -118,12 +118,12 @@ def admission(sources: Mapping[str, Path], folder: Path) -> Iterator[Admission]:
     with control_plane(folder) as plane, contextlib.ExitStack() as stack:
         (folder / "webhook.token").write_text(plane.token("ops", "admin"))
         for side, source in sources.items():
-            stack.enter_context(_webhook(plane, side, source))
+            stack.enter_context(webhook(plane, side, source))
         yield Admission(plane, list(sources))
 
 
 @contextlib.contextmanager
-def _webhook(plane: ControlPlane, side: str, source: Path) -> Iterator[None]:
+def webhook(plane: ControlPlane, side: str, source: Path) -> Iterator[None]:
     """Start a commit's webhook, and register it with that commit's own configuration."""
     port, documents = reserved_port(), manifests.load(source / "statefulset" / "base")
     (configuration,) = (each for each in documents if each["kind"] == "MutatingWebhookConfiguration")

@@ -74,6 +74,7 @@ def test_each_old_part_refuses_the_short_form_and_accepts_the_long_one(plane, ol
         assert deploy(store, "--for shop/web --canary --pause").returncode == 0
         control.reconcile("shop/db")
         assert reason(plane) == "Stored"
+        assert "SafeSecret shop/db" in store.safe("history", "shop/db").out, "an author needs nothing of the CRD"
 
         plane.install(f"PYTHONPATH={shlex.quote(str(ROOT))} safe install")
         until(lambda: deploy(store, BARE[0]).returncode == 0, "the new CRD is served", seconds=60)
@@ -85,3 +86,21 @@ def test_each_old_part_refuses_the_short_form_and_accepts_the_long_one(plane, ol
 
         control.reconcile("shop/db")
         assert access(store) == (["shop/api"], "shop/api")
+
+
+def test_rollback_keeps_the_grants_of_a_short_form_and_reports_it(plane, old):
+    plane.install(f"PYTHONPATH={shlex.quote(str(ROOT))} safe install")
+    with Store(plane) as store, reconciler(store) as control:
+        until(lambda: deploy(store, "--for api").returncode == 0, "the new CRD is served", seconds=60)
+        control.reconcile("shop/db")
+
+        plane.install(f"{shlex.join(old.commands['safe'])} install")
+        copy = "sed 's/name: db/name: copy/' db.yaml | kubectl create --dry-run=server -f - 2>&1 || true"
+        until(lambda: "should match" in plane.shell(copy), "the old CRD is served", seconds=60)
+        reconcile_with(old, store)
+        assert access(store) == (["shop/api"], None)
+        assert reason(plane) == "Invalid"
+
+        assert deploy(store, "--for shop/api").returncode == 0
+        reconcile_with(old, store)
+        assert reason(plane) == "Stored"
