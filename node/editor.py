@@ -122,6 +122,7 @@ class Editor:
 
         if state.trial is not None and fate is Fate.JOINED:
             self._check_pause_can_join(record)
+            self._check_hold_allows_join(record, edit)
             puts = [self._put(build(state.trial, on_trial=True), canary=True, purpose="join")]
         elif state.trial is not None and fate is Fate.CONTINUED:
             puts = self._edit_both(state.settled, state.trial, build)
@@ -140,6 +141,21 @@ class Editor:
             hint = f"wait with `safe rollout status {name} --wait`, or cancel it with `safe rollout undo {name}`"
             message = f"the canary of {name} is beyond its first pods, so this change cannot be paused"
             raise Rejected(message, code="conflict", hint=hint)
+
+    def _check_hold_allows_join(self, record: Record, edit: Edit) -> None:
+        """Raise Rejected if an edit would give the pods of a wave values that no held pod has verified."""
+        if record.trying is None or not record.trying.would_bypass_hold:
+            return
+        # A dry run with a pause gets here without the right to read, so the result must not confirm a guessed value.
+        if not self._pause and edit(record).fields == self.decrypt(record):
+            return
+        name = record.name
+        raise Rejected(
+            f"the pods in the canary of {name} would get this change before a pod with `hold=yes` has verified it",
+            code="conflict",
+            hint=f"wait with `safe rollout status {name} --wait`, or cancel it with `safe rollout undo {name}`; "
+            "then write the change with a canary of its own (--canary, or `canary: true`)",
+        )
 
     def undo(self, record: Record, why: str) -> commands.Undo:
         """Return the command that undoes the running canary. It needs no data key unless the secret has an applier."""

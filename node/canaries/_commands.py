@@ -20,7 +20,7 @@ log = logging.getLogger("node.canary")
 
 
 def audited_command(
-    step: Step, record: Record, origin: commands.Origin, level: int
+    step: Step, record: Record, origin: commands.Origin, level: int, has_hold: bool = False
 ) -> tuple[commands.Command, AuditEvent]:
     """Build the command for a step of the canary of `record`, and its audit event.
 
@@ -52,6 +52,7 @@ def audited_command(
         first_pods=first_pods,
         last=last,
         pods=wave_pods,
+        has_hold=has_hold,
         **origin,
     )
     fields: dict[str, Any] = {"wave": int(step.wave), "pod": step.pod or None}

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Set
 from dataclasses import replace
 
+from node.canaries._bystanders import is_bystander
 from node.canaries._hold_facts import has_hold
 from node.canaries._seen import Seen
 from node.canaries._undo import Undo
@@ -49,6 +50,15 @@ class HoldStage:
         if seen.canary.is_paused or seen.now - max(self._began, seen.listing.began) < PROGRESS_TIMEOUT_SECONDS:
             return None
         return Rollback(f"the API server does not list the pods: {seen.listing.error}")
+
+
+def any_workload_holds(seen: Seen) -> bool:
+    """Return whether the canary of this or another value of the secret could begin with a held pod."""
+    if seen.holds is None:
+        return False
+    if seen.listing.is_pending or seen.listing.error:
+        return seen.holds.can_hold
+    return any(pod.restarts and has_hold(pod) and not is_bystander(seen.record.name, pod) for pod in seen.listing.pods)
 
 
 def with_hold(undo: Undo, seen: Seen) -> Undo:

@@ -347,7 +347,8 @@ class CanaryDriver:
         if step is None or record is not self._store.get(record.name):
             return
         origin = commands.node_origin(self._clock, self._name)
-        command, event = audited_command(step, record, origin, self._store.level)
+        has_hold = self._trials[record.name].has_hold
+        command, event = audited_command(step, record, origin, self._store.level, has_hold)
         if isinstance(command, commands.Undo) and self._build_undo is not None:
             command = self._build_undo(origin, record, command.why)
         # This comes first, because another node may show the end of the canary before the commit returns.

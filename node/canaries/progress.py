@@ -131,7 +131,7 @@ class CanaryProgress:
         `by_node` has an entry for every store node that must report, with None if it has not."""
         assert record.trying is not None
         # The steps of the startup stage start no wave.
-        canary = replace(record.trying.without_restarts(), since_ms=0)
+        canary = replace(record.trying.without_restarts(), since_ms=0, has_hold=False)
         if canary != self._canary:
             self._begin_wave(canary, now)
         self._has_passed_wave |= record.trying.tried

@@ -25,7 +25,7 @@ from typing import Final
 
 from node.canaries._bystanders import UNNAMED, Bystanders
 from node.canaries._failures import ReportedFailures
-from node.canaries._holds import HoldStage, with_hold
+from node.canaries._holds import HoldStage, any_workload_holds, with_hold
 from node.canaries._pause import PausedWave, PauseStatus
 from node.canaries._seen import Seen
 from node.canaries._suspects import Suspects
@@ -66,6 +66,8 @@ class Trial:
 
     candidates: set[str]
     """The service accounts whose new pods could try the version."""
+    has_hold: bool
+    """Whether some workload holds. Each step stores it, so that a later write cannot bypass the hold."""
 
     def __init__(self) -> None:
         self._progress = CanaryProgress()
@@ -91,6 +93,7 @@ class Trial:
         self._pause: PauseStatus | None = None
         """Where the pause stood at the last decision, or None if the canary was not paused."""
         self.candidates = set()
+        self.has_hold = False
 
     def decide(
         self,
@@ -146,6 +149,7 @@ class Trial:
             self._pause = None
             self._startup.restart_timers()
         self._tried |= canary.tried
+        self.has_hold = any_workload_holds(seen)
         self._readers = Readers(record, seen.changes or FieldChanges())
         connected = seen.connected if seen.all_reported else None
         self._cut_off.update(record.name, seen.listing, connected, seen.now)

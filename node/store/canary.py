@@ -162,6 +162,13 @@ class Canary(Stored, frozen=True):
     unchecked: Annotated[Unchecked, since(Level.AUTHORS)] = ()
     """The workloads that were left out by the check which resumed it. They join `Record.skipped` only at the end,
     because a running canary does not wait for a skipped workload."""
+    has_hold: Annotated[bool, since(Level.AUTHORS)] = False
+    """Some workload of the secret holds its new pods, whether or not it reads what `version` changes."""
+
+    @property
+    def would_bypass_hold(self) -> bool:
+        """Whether a value that took over this canary would reach the pods of a wave before a held pod."""
+        return self.has_hold and (bool(self.pods) or self.wave > Wave.ONE_POD)
 
     @property
     def is_paused(self) -> bool:

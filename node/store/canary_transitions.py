@@ -32,13 +32,15 @@ from node.store.rotation_transitions import rescheduled
 def must_undo_first(old: Record, put: c.Put, attributes: Attributes, level: int) -> bool:
     """Return whether a new canary with `attributes` must undo the running one, instead of taking over its pods.
 
-    Taking over is unsafe in four cases. In the last wave, the new version would reach all pods untried. If it is not
+    Taking over is unsafe in five cases. In the last wave, the new version would reach all pods untried. If it is not
     valid yet, the pods would lose the secret. Pods that started with the running version cannot try another. A pause
-    begins with one pod, and so does the canary that replaces a paused one.
+    begins with one pod, and so does the canary that replaces a paused one. With `hold=yes`, a held pod goes first.
     """
     if level < Level.MARKS or old.trying is None or old.deleted or put.purpose in ("join", "continue"):
         return False
     if old.trying.has_restarts or (put.pause and old.trying.is_too_wide_to_pause):
+        return True
+    if old.trying.would_bypass_hold:
         return True
     if old.trying.is_paused and len(old.trying.pods) > 1:
         return True
@@ -154,13 +156,14 @@ def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
     if canary.is_paused and admits_many_pods:
         raise refusal("conflict", f"the canary of {record.name} is paused", "resume it first")
     widened = _widen(record.name, canary, command, index)
+    widened = replace(widened, tried=canary.tried or command.tried, has_hold=canary.has_hold or command.has_hold)
     has_passed = command.wave > Wave.ALL_PODS
     skipped = record.skipped if command.skipped is None else command.skipped
     if has_passed:
         skipped = _with_unchecked(skipped, canary)
     return replace(
         record,
-        canary=None if has_passed else replace(widened, tried=canary.tried or command.tried),
+        canary=None if has_passed else widened,
         skipped=skipped,
         updated_ms=command.t,
         index=index,

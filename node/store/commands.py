@@ -249,6 +249,8 @@ class Admit(_Named, frozen=True, kw_only=True, tag="admit"):
     """Replaces `Canary.last` in the same way."""
     pods: Annotated[PausedPods | None, since(Level.AUTHORS)] = None
     """Replaces the pods of wave 1 of a paused canary, unless it is None."""
+    has_hold: Annotated[bool, since(Level.AUTHORS)] = False
+    """Sets `Canary.has_hold`, which then stays set."""
 
     @property
     def is_for_startup(self) -> bool:

@@ -30,6 +30,9 @@ A new canary goes at once to the pods of the one that it cancels, because a pod 
 starts with one pod instead if that canary was in its last wave or was restarting pods, or if the new version is not
 valid yet.
 
+With `hold=yes`, no value may reach the pods of a wave before a held pod. So once a wave has begun, a new canary starts
+from the beginning, and an edit of the values cannot join.
+
 A paused canary stays paused through every command that continues or joins it, and through a deletion. A new canary is
 paused only if its own write asks for that. Such a write cannot join a canary that is beyond its first pods.
 

@@ -387,6 +387,8 @@ class _Loader:
     def _fields_of(self, kind: type[Stored], row: Any) -> dict[str, Any]:
         """Convert a row to the fields of `kind` by name, including nested rows. The caller validates them."""
         names = self._columns[kind]
+        if names[-1] == "has_hold" and isinstance(row, tuple) and len(row) == len(names) - 1:
+            names = names[:-1]  # a canary's row of the level AUTHORS may end before this column
         if not isinstance(row, tuple) or len(row) != len(names):
             raise _damage_error("a row has the wrong length")
         values = dict(zip(names, row, strict=True))

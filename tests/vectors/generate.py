@@ -54,6 +54,10 @@ def pause_story() -> CommandRecorder:
     log.apply(commands.Resume, name="demo/db", unchecked=("demo/Deployment/worker",))
     admit(1, pods=("demo/web-1",))  # rejected
     admit(4)
+    log.apply(commands.Put, **put_fields("db", canary=True))
+    admit(1, pod="demo/web-1", has_hold=True)
+    log.apply(commands.Put, **put_fields("db", canary=True))  # undoes it first, so that a held pod can begin
+    admit(1, pod="demo/web-1", has_hold=True)
     return log
 
 

@@ -24,7 +24,7 @@ from statefulset.cli.advice import canary_advice
 from statefulset.cli.advice.canary_advice import Advice, ClusterView, PodDetails
 from statefulset.client import canaries
 from statefulset.client.errors import ClientError
-from statefulset.client.merge import Rollout, few_pods, full_name
+from statefulset.client.merge import Rollout
 from statefulset.client.together import BackgroundCall
 from statefulset.controller.restarting import plan as restart_plan
 from statefulset.controller.restarting.plan import Workload
@@ -163,8 +163,7 @@ def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | 
     plan = _describe_plan(advice, rollout, len(whole_restarts.with_first_pod(listed)))
     if whole_restarts.holding(listed) and not rollout.is_paused and not any(map(canaries.is_in_wave, rollout.counted)):
         plan = _describe_hold(listed)
-    warnings = [*_describe_bypassed_hold(rollout, listed), *advice.warnings]
-    return _Notes(plan, warnings, is_paused=rollout.is_paused)
+    return _Notes(plan, advice.warnings, is_paused=rollout.is_paused)
 
 
 def _describe_hold(consumers: Consumers) -> str:
@@ -182,20 +181,6 @@ def _describe_hold(consumers: Consumers) -> str:
     return (
         f"if it changes a field that a pod with `hold=yes` reads ({fields}), {_HOLD_PLAN}; verify covers no other field"
     )
-
-
-def _describe_bypassed_hold(rollout: Rollout, consumers: Consumers) -> list[str]:
-    """Name the pods that do not wait for a held pod, as when the write has taken over those of a running canary."""
-    if not whole_restarts.holding(consumers) or any(pod.verified for pod in rollout.pods):
-        return []
-    members = sorted(full_name(pod) for pod in rollout.counted if canaries.is_in_wave(pod))
-    if not members:
-        return []
-    return [
-        "warning: despite `hold=yes`, the pods that are already in the canary get this value before a held pod has "
-        f"passed verify with it: {few_pods(members, MAX_NAMES_SHOWN)}; to begin with a held pod, run "
-        f"`safe rollout undo {rollout.name}`, and then write all your changes in one command with --canary"
-    ]
 
 
 def view_cluster(session: Session, store_namespace: str, rollout: Rollout) -> ClusterView:

@@ -272,6 +272,8 @@ class SecretReconciler:
                 f"{RETAIN_HINT.format_map(metadata)}"
             )
             self._warn(metadata, "DeletionRefused", text)
+        if error.code == "conflict" and stored and stored.canary and stored.canary.state == "running":
+            return POLL_SECONDS  # the write cannot join that canary, and a pipeline may be waiting for it
         return BLOCKED_RETRY_SECONDS if is_lasting else RESYNC_SECONDS
 
     def _warn(self, metadata: MutableDocument, reason: str, text: str) -> None:

@@ -350,7 +350,7 @@ async def undo(world, intent):
 
 
 @command("the store starts the next wave")
-async def next_wave(world, intent):
+async def next_wave(world, intent, has_hold=False):
     record = world.record
     canary = record and record.trying
     if (
@@ -362,7 +362,7 @@ async def next_wave(world, intent):
         raise NotApplicable
     wave = canary.wave + 1 if canary.pods else 1
     more = {1: {"pod": f"shop/{FIRST_POD}"}, 2: {"bound": 1 << 31}}.get(wave, {})
-    await world.commit(*audited_command(Admission(wave, **more), record, world.origin(), world.store.level))
+    await world.commit(*audited_command(Admission(wave, **more), record, world.origin(), world.store.level, has_hold))
     if wave == OVER:
         return Done(intent.for_all_pods(intent.newest), Action.PROMOTE, world.audit[-1])
     return Done(intent, None if wave == 1 and canary.is_paused else Action.NEXT_WAVE, world.audit[-1])

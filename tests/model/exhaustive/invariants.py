@@ -90,6 +90,20 @@ def paused_value_stays_in_one_pod(step: Step) -> None:
     require(not starts, "every new pod starts with a paused value")
 
 
+def new_value_waits_for_a_held_pod(step: Step) -> None:
+    """With `hold=yes`, no write gives a running pod a value that is only on trial."""
+    before = step.before
+    after = step.after
+    if before.trial is None or after.trial is None or not before.record.trying.has_hold:
+        return
+    if step.done.action is Action.ROTATE_NOW:
+        return  # it replaces the generated values in every pod at once
+    for_all_pods = set(after.settled.fields.values() if after.settled else ())
+    unverified = set(after.trial.fields.values()) - before.values - for_all_pods
+    for files in filter(None, after.files.values()):
+        require(unverified.isdisjoint(files.values()), "a value bypasses the hold")
+
+
 def old_values_return_only_on_request(step: Step) -> None:
     intent, done = step.intent_before, step.done
     returned = step.after.values & intent.gone
@@ -273,6 +287,7 @@ CHECKS = (
     acknowledged_writes_are_in_effect,
     only_a_passed_canary_reaches_all_pods,
     paused_value_stays_in_one_pod,
+    new_value_waits_for_a_held_pod,
     old_values_return_only_on_request,
     now_replaces_every_generated_value,
     pods_lose_the_secret_only_on_request,

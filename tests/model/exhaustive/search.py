@@ -25,6 +25,7 @@ SETUP = {
     "put --expires": functools.partial(commands.put, settings=OVERLAP, ends_in=HOUR_MS),
     "admit a service account": commands.admit_account,
     "admit a first pod": commands.admit_first_pod,
+    "a wave with hold=yes": functools.partial(commands.next_wave, has_hold=True),
     "admit another workload": commands.admit_other_workload,
     "admit all service accounts": commands.admit_all_accounts,
 }
@@ -45,6 +46,8 @@ STATES = {
     "canary in wave 3": [*_CANARY, WAVE, WAVE, WAVE],
     "canary in a first pod": [*_CANARY, "admit a first pod"],
     "rotation step in a first pod": [*_PROMOTING, "admit a first pod"],
+    "canary with a hold": [*_CANARY, "admit a first pod", "a wave with hold=yes"],
+    "rotation step with a hold": ["put with overlap and canaries", STEP, "a wave with hold=yes"],
     "canary at startup": [*_CANARY, "admit a service account"],
     "canary at startup, after its waves": [*_CANARY, WAVE, WAVE, "admit a service account"],
     "canary at startup, in all workloads": [*_CANARY, "admit a service account", "admit all service accounts"],

@@ -92,3 +92,10 @@ async def test_search_reports_a_canary_that_loses_its_pods(monkeypatch):
     monkeypatch.setattr(canary_transitions, "carry_over", lambda _before, record: record)
     findings = await search("canary in wave 1", depth=1)
     assert findings.shortest == {"a canary that continues changes its pods": ("canary in wave 1", "rotate --now")}
+
+
+@pytest.mark.parametrize("state", ["canary with a hold", "rotation step with a hold"])
+async def test_search_reports_a_write_that_bypasses_a_hold(state, monkeypatch):
+    assert (await search(state, depth=1)).shortest == {}
+    monkeypatch.setattr(Canary, "would_bypass_hold", False)
+    assert list((await search(state, depth=1)).shortest) == ["a value bypasses the hold"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgpack
 import pytest
 from msgspec.structs import replace
 
@@ -16,8 +17,9 @@ from node.canaries.trial import Trial
 from node.model.answers import blamed_namespace
 from node.model.levels import Level
 from node.rotations.census import Census
-from node.store import commands
+from node.store import commands, snapshot
 from node.store.rotation import NEXT, PREVIOUS, Rotation
+from node.store.store import Store
 
 from .holding import REFUSED, REJECTED, Web, set_sidecar_ready
 from .shop import Shop, Workload, cut_off
@@ -82,22 +84,60 @@ def test_a_right_value_passes_in_two_observations(replicas: int) -> None:
     assert team.seconds < 300
 
 
-@pytest.mark.parametrize("purpose", ["", "join"])
 @pytest.mark.parametrize("replicas", [1, 3])
 @pytest.mark.parametrize("stage", ["", "all"])
-def test_a_second_write_waits_for_a_held_pod_of_its_own(replicas: int, purpose: str, stage: str) -> None:
+def test_a_second_write_waits_for_a_held_pod_of_its_own(replicas: int, stage: str) -> None:
     team = Team(replicas)
     team.shop.begin()
     team.shop.until(lambda: team.worker.with_value and team.shop.record.trying.restart_stage == stage)
     team.web.can_schedule = False
     content = {"fields": (("value", 1),), "generation": 1, "write_id": b"three", "sealed": b"three"}
-    team.shop.do(commands.Put, name=NAME, grants=None, canary=True, purpose=purpose, **content)
+    team.shop.do(commands.Put, name=NAME, grants=None, canary=True, **content)
     version = team.shop.record.version
     team.shop.run(20)
     assert [first.workload for first in team.shop.record.trying.first_pods] == ["shop/Deployment/web"]
     assert not any(version in pod.versions for pod in team.worker.created)
-    # A patch takes over the pods of the waves, and `safe` warns of that.
-    assert (version in team.reloader.versions) == (purpose == "join")
+    assert version not in team.reloader.versions
+
+
+@pytest.mark.parametrize("level", [Level.PAUSES, Level.AUTHORS])
+def test_a_second_write_does_not_take_over_a_wave_that_began_without_a_held_pod(level: int) -> None:
+    team = Team(level=level, paused=True)
+    team.shop.begin()
+    team.shop.until(lambda: 2 in team.reloader.versions)
+    team.web.spec["paused"] = False
+    team.web.can_schedule = False
+    team.shop.change_leader()
+    team.shop.put(b"three", canary=True)
+    version = team.shop.record.version
+    team.shop.run(10)
+    assert (version in team.reloader.versions) == (level < Level.AUTHORS)
+
+
+def test_a_second_write_takes_over_the_wave_if_no_workload_holds() -> None:
+    shop = Shop()
+    Workload(shop, "mailer", 2)
+    reloader = shop.create("cache-0", "default", restart=False).start()
+    shop.begin()
+    shop.until(lambda: 2 in reloader.versions)
+    shop.put(b"three", canary=True)
+    shop.step()
+    assert shop.record.version == 3
+    assert reloader.versions[-1] == 3
+
+
+@pytest.mark.parametrize("has_column", [True, False])
+def test_a_snapshot_is_read_with_or_without_the_hold(has_column: bool) -> None:
+    team = Team()
+    team.shop.begin()
+    team.shop.until(lambda: team.has_spread)
+    header, *chunks = map(msgpack.unpackb, team.shop.store.capture())
+    rows = [row for chunk in chunks for row in chunk]
+    if not has_column:
+        (record,) = [row[1:] for row in rows if row[0] == snapshot.RECORD]
+        record[header["columns"][0].index("canary")].pop()
+    loaded = Store.load([msgpack.packb(header), msgpack.packb(rows)])
+    assert loaded.records[NAME].canary == replace(team.shop.record.canary, has_hold=has_column)
 
 
 def test_one_replica_is_restarted_once() -> None:

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from node.delivery import policy
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.attributes import KEPT
 from node.model.levels import Level
@@ -33,6 +34,7 @@ __all__ = ["api", "kubernetes"]  # fixtures
 pytestmark = pytest.mark.slow
 
 PLAN = "one new pod must pass verify with it before any other pod gets it"
+REFUSAL = "would get this change before a pod with `hold=yes` has verified it"
 RECREATE = {"strategy": {"type": "Recreate"}}
 
 
@@ -116,31 +118,75 @@ def test_a_safesecret_names_what_cannot_be_held(kubernetes, api, server, tmp_pat
     assert f"payments/web can fail requests despite `hold=yes`: {why}" in message
 
 
+def version_of_cache(node):
+    record = node.store.get(NAME)
+    return policy.version_for(record, "payments", "api", "cache-0", False, record.updated_ms)
+
+
+@pytest.mark.parametrize("command", [["patch"], ["patch", "--canary"]])
 @pytest.mark.parametrize(
-    ("command", "holds", "is_warned"),
-    [
-        (["patch"], True, True),
-        (["patch", "--canary"], True, True),
-        (["patch"], False, False),
-        (["put", "--canary"], True, False),
-    ],
+    ("has_hold", "in_wave", "value", "is_refused"),
+    [(True, True, "three", True), (True, True, "two", False), (True, False, "three", False), (False, True, "3", False)],
 )
-def test_a_second_write_names_the_pods_that_get_it_before_a_held_pod(
-    safe, kubernetes, tmp_path, command, holds, is_warned
+def test_a_patch_reaches_no_pod_before_a_held_pod(
+    safe, kubernetes, tmp_path, command, has_hold, in_wave, value, is_refused
 ):
-    if holds:
-        add_web(kubernetes)
-    kubernetes.add("cache", notify="signal", verify=True)
-    cache = f"payments/{kubernetes.lists['pods'][-1]['metadata']['name']}"
+    node = kubernetes.node
     assert safe("put", NAME, "--canary", stdin=b"two").code == 0
-    admit(kubernetes.node, first_pods=(FirstPod("payments/Deployment/web", "payments/api", 0, uid="new"),))
-    admit(kubernetes.node, pod=cache)
-    (tmp_path / "value").write_text("three")
-    done = safe(*command, NAME, "--from-file", f"value={tmp_path / 'value'}")
-    assert done.code == 0
-    assert (f"before a held pod has passed verify with it: {cache};" in done.error) == is_warned
-    assert (f"safe rollout undo {NAME}" in done.error) == is_warned
-    assert (PLAN in done.error) == (command[0] == "put")
+    admit(node, first_pods=(FirstPod("payments/Deployment/web", "payments/api", 0, uid="new"),), has_hold=has_hold)
+    if in_wave:
+        admit(node, pod="payments/cache-0")
+    (tmp_path / "value").write_text(value)
+    source = ["--from-file", f"value={tmp_path / 'value'}"]
+    done = safe(*command, NAME, *source)
+    assert (done.code != 0) == is_refused
+    if is_refused:
+        assert REFUSAL in done.error
+        assert version_of_cache(node).version == 2
+        assert f"safe rollout undo {NAME}" in done.error
+        assert safe("rollout", "undo", NAME).code == 0
+        assert safe("patch", NAME, "--canary", *source).code == 0
+
+
+def test_a_safesecret_waits_for_the_canary_of_a_rotation_step(safe, kubernetes, api, server, tmp_path):
+    node = kubernetes.node
+
+    def declare(value, generation):
+        resource = manifest(NAME, seal(node.sealing.public, NAME, {"value": value}), ("*/api",), KEPT, "Delete")
+        resource["spec"] |= {
+            "canary": True,
+            "generate": {"key": "bytes:16"},
+            "rotateEvery": "30d",
+        }
+        for stored in api.cluster.list("raftsafe.io", "safesecrets", "payments"):
+            resource = stored | {"spec": resource["spec"]}
+        resource["metadata"]["generation"] = generation
+        api.cluster.put("raftsafe.io", "safesecrets", resource)
+
+    connection = Connection((server.url,), tmp_path / "ca.pem", tmp_path / "token")
+    with Store(connection, server.url, 30) as store:
+        reconciler = SecretReconciler(Api(in_cluster(*api.account("raftsafe/safe-control"))), store)
+        declare(b"two", 1)
+        reconciler.reconcile(NAME)
+        assert safe("rollout", "promote", NAME).code == 0
+        reconciler.reconcile(NAME)
+        assert safe("rotate", NAME).code == 0
+        admit(node, pod="payments/cache-0", has_hold=True)
+        step = node.store.get(NAME).version
+
+        declare(b"three", 2)
+        for _ in range(2):
+            retry_seconds = reconciler.reconcile(NAME)
+            assert version_of_cache(node).version == step
+            assert retry_seconds <= 5
+        (stored,) = api.cluster.list("raftsafe.io", "safesecrets", "payments")
+        assert REFUSAL in reconcile.ready_condition(stored["status"])["message"]
+        assert "Stalled" not in [condition["type"] for condition in stored["status"]["conditions"]]
+
+        assert safe("rollout", "promote", NAME).code == 0
+        reconciler.reconcile(NAME)
+    assert node.store.get(NAME).trying.version == step + 1
+    assert version_of_cache(node).version == step
 
 
 def test_a_node_that_does_not_know_the_option_is_named(kubernetes):
