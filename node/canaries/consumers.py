@@ -20,6 +20,7 @@ from node.canaries.cut_off import must_connect
 from node.canaries.health import OBSERVATION_SECONDS, STATUS_DELAY_SECONDS
 from node.canaries.observer import CONTROL_ACCOUNT, DEFAULT_NAMESPACE
 from node.canaries.replicas import MIN_READY_PODS, ReplicaReader, Replicas
+from node.canaries.unhealthy import failing_workloads
 from node.canaries.updates import is_unready
 from node.canaries.workloads import MAX_WORKLOADS, compare, read_documents
 from node.clock import Clock
@@ -50,6 +51,7 @@ class _Workload(NamedTuple):
     kind: str
     name: str
     wants_pods: bool = False
+    holds: bool = False
 
 
 class ConsumerFinder:
@@ -85,7 +87,12 @@ class ConsumerFinder:
             return Consumers(consumers=tuple(found), error="the API server did not list them in time")
         found += [
             Consumer(
-                namespace=each.namespace, kind=each.kind, workload=each.name, no_first_pod="", pending=each.wants_pods
+                namespace=each.namespace,
+                kind=each.kind,
+                workload=each.name,
+                no_first_pod="",
+                pending=each.wants_pods,
+                holds=each.holds,
             )
             for each in podless
         ]
@@ -105,6 +112,7 @@ class ConsumerFinder:
         replicas = await self._replicas.of({pod.group for pod in restarted}, documents, {})
         obstacles = self._why_no_first_pod(restarted, replicas)
         causes = await self._causes_if_disconnected([pod for pod in listed if must_connect(record.name, pod)])
+        failing = self._failing_with_hold(restarted)
         ready = {(pod.group, pod.revision) for pod in listed if pod.status is None or pod.status.ready}
         return [
             replace(
@@ -116,16 +124,23 @@ class ConsumerFinder:
                 blocks_update=_blocks_update(pod, documents.get(pod.group)),
                 needs_min_ready=_needs_min_ready(pod, documents.get(pod.group)),
                 holds=has_hold(pod),
-                not_held=self._why_not_held(pod, replicas.get(pod.group)),
+                not_held=self._why_not_held(pod, replicas.get(pod.group), failing),
             )
             for pod in listed
         ]
 
-    def _why_not_held(self, pod: Pod, replicas: Replicas | None) -> str:
+    def _failing_with_hold(self, restarted: Sequence[Pod]) -> set[str]:
+        if not any(map(has_hold, restarted)):
+            return set()
+        return failing_workloads(restarted, self._clock.wall_ms())
+
+    def _why_not_held(self, pod: Pod, replicas: Replicas | None, failing: Set[str]) -> str:
         if not has_hold(pod):
             return ""
         if self._level() < Level.AUTHORS:
             return NotHeld.LEVEL
+        if pod.group in failing:
+            return NotHeld.UNHEALTHY
         if replicas is None or replicas.keeps_old_pod:
             return ""
         return NotHeld.NO_OLD_POD
@@ -205,7 +220,8 @@ class ConsumerFinder:
         account = template["spec"].get("serviceAccountName") or "default"
         is_granted = policy.is_granted(record.grants, namespace, account)
         if is_granted and pods.template_requests(template, namespace, self._namespace, record.name):
-            return _Workload(namespace, f"{namespace}/{account}", kind, metadata["name"], is_wanting)
+            holds = pods.template_holds(template, self._namespace)
+            return _Workload(namespace, f"{namespace}/{account}", kind, metadata["name"], is_wanting, holds)
         return None
 
 

@@ -76,6 +76,14 @@ class AlreadyUnhealthy:
         return any(map(all, by_revision.values()))
 
 
+def failing_workloads(pods: Sequence[Pod], wall_ms: int) -> set[str]:
+    """Return the workloads that a canary which began now would find unhealthy, by the status of their pods."""
+    by_template = defaultdict(set)
+    for pod in pods:
+        by_template[pod.group, pod.revision].add(_is_healthy(pod, wall_ms, reports_problem=False))
+    return {workload for (workload, _), health in by_template.items() if False in health and True not in health}
+
+
 def _is_healthy(pod: Pod, wall_ms: int, reports_problem: bool) -> bool | None:
     """Return whether a pod is healthy, or None if it shows nothing about its workload, as while it starts."""
     status = pod.status

@@ -63,6 +63,7 @@ class NotHeld(enum.StrEnum):
 
     LEVEL = "level"
     NO_OLD_POD = "no_old_pod"
+    UNHEALTHY = "unhealthy"
 
 
 class PodFacts(NamedTuple):

@@ -122,6 +122,12 @@ def holds(pod: AnyPod, store: str) -> bool:
     return any(mode == "run" and env.get("SAFE_HOLD") == "true" for mode, env in _sidecars(pod, store))
 
 
+def template_holds(template: Mapping[str, Any], store: str) -> bool:
+    """Return whether the pods of a template would have `hold=yes`, in their own sidecar or an injected one."""
+    pod = decode(template)
+    return holds(pod, store) or "hold=yes" in pod.metadata.annotations.get("raftsafe.io/verify", "").split()
+
+
 def notify_kind(pod: AnyPod, store: str) -> str:
     """Return how a long-running sidecar notifies the pod's application: none, signal, http or restart."""
     kinds = (_first_word(env.get("SAFE_NOTIFY", "")) for mode, env in _sidecars(pod, store) if mode == "run")

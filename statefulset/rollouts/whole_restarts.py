@@ -7,7 +7,8 @@ from typing import Final
 
 from node.model.answers import HIDDEN
 from node.model.answers_consumers import Consumer, Consumers
-from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod, NotHeld
+from node.model.evidence import NoFirstPod
+from statefulset.rollouts import _holds
 from statefulset.rollouts.evidence import grouped
 
 _WITHOUT_PAUSE: Final = "cannot try the value in one pod first, so a change restarts all pods"
@@ -27,10 +28,7 @@ _EXPLANATIONS: Final[dict[str, str]] = {
 
 def _restarted(consumers: Consumers) -> Iterator[Consumer]:
     """Yield the pods that a canary replaces."""
-    for pod in consumers.consumers:
-        asks = pod.notify_kind == "restart" and pod.kind in RESTARTABLE_KINDS and not pod.init
-        if asks and pod.may_restart and not (pod.not_replaced or pod.leaving):
-            yield pod
+    return filter(_holds.is_restarted, consumers.consumers)
 
 
 def _name(pod: Consumer) -> str:
@@ -44,8 +42,7 @@ def with_first_pod(consumers: Consumers) -> set[str]:
 
 def holding(consumers: Consumers) -> set[str]:
     """Return those of them that go before all other pods, because they have `hold=yes`."""
-    held = (pod for pod in _restarted(consumers) if pod.holds and pod.not_held != NotHeld.LEVEL)
-    return {_name(pod) for pod in held if not pod.no_first_pod and not pod.unnamed}
+    return {_name(pod) for pod in consumers.consumers if _holds.goes_first(pod)}
 
 
 def describe(consumers: Consumers, namespace: str = "", *, pause: bool = False) -> list[str]:

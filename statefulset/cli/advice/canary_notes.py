@@ -32,7 +32,7 @@ from statefulset.injector.restart import REPLICA_SET, WORKLOADS, owner
 from statefulset.kube.budget import Budget
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.kube.session import Session
-from statefulset.rollouts import evidence, rollouts, whole_restarts
+from statefulset.rollouts import _holds, evidence, rollouts, whole_restarts
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
@@ -168,7 +168,7 @@ def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | 
 
 def _describe_hold(consumers: Consumers) -> str:
     """Promise the hold only for the fields that a held pod reads, because `verify` proves nothing about the others."""
-    holding = [pod for pod in consumers.consumers if pod.holds]
+    holding = [pod for pod in consumers.consumers if _holds.goes_first(pod)]
     if any(pod.gets_all_fields for pod in holding):
         return _HOLD_PLAN
     covered = {field for pod in holding for field in pod.named_fields}

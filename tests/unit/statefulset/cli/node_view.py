@@ -74,7 +74,7 @@ class Kubernetes:
 @pytest.fixture
 def kubernetes(server, safe):
     api = Kubernetes(server.node)
-    finder = ConsumerFinder(api, "", SimpleNamespace(now=lambda: 0.0), lambda: api.level)
+    finder = ConsumerFinder(api, "", SimpleNamespace(now=lambda: 0.0, wall_ms=lambda: 3_600_000), lambda: api.level)
     vars(server.node.services)["find_consumers"] = finder.find
     assert safe("put", NAME, "--for", "*/api", stdin=b"one").code == 0
     return api

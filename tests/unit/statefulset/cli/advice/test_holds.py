@@ -35,6 +35,7 @@ pytestmark = pytest.mark.slow
 
 PLAN = "one new pod must pass verify with it before any other pod gets it"
 REFUSAL = "would get this change before a pod with `hold=yes` has verified it"
+UNVERIFIED = "cannot try the value first, so other workloads get it unverified despite `hold=yes`"
 RECREATE = {"strategy": {"type": "Recreate"}}
 
 
@@ -67,6 +68,7 @@ def test_a_workload_that_can_be_held_gets_only_the_plan(safe, kubernetes, web):
 def test_no_hold_is_promised_for_a_field_that_only_a_worker_reads():
     def plan(worker_field):
         common = {"namespace": "payments", "kind": "Deployment", "gets_all_fields": False}
+        common |= {"pod": "pod", "notify_kind": "restart", "no_first_pod": ""}
         web = Consumer(**common, workload="web", named_fields=("key",), holds=True)
         worker = Consumer(**common, workload="worker", named_fields=(worker_field,))
         return _describe_hold(Consumers(consumers=(web, worker)))
@@ -116,6 +118,56 @@ def test_a_safesecret_names_what_cannot_be_held(kubernetes, api, server, tmp_pat
     (stored,) = api.cluster.list("raftsafe.io", "safesecrets", "payments")
     message = reconcile.ready_condition(stored["status"])["message"]
     assert f"payments/web can fail requests despite `hold=yes`: {why}" in message
+
+
+def add_skipped_web(kubernetes, cause):
+    if cause == "scaled to zero":
+        kubernetes.level = Level.AUTHORS
+        kubernetes.add_workload("deployments", "web", replicas=0)
+        annotations = kubernetes.lists["deployments"][0]["spec"]["template"]["metadata"]["annotations"]
+        annotations["raftsafe.io/verify"] = "http GET http://127.0.0.1:8080/checkout hold=yes"
+        return
+    spec = {"paused": {"paused": True}, "recreated": RECREATE}.get(cause, {})
+    add_web(kubernetes, replicas=3 if cause == "failed deployment" else 1, **spec)
+    kubernetes.permits_restarts = cause != "no permission"
+    if cause in ("unready", "failed deployment"):
+        pod = kubernetes.lists["pods"][-1]
+        pod["metadata"]["labels"] = {"pod-template-hash": "7c9b"}
+        pod["metadata"]["ownerReferences"][0]["name"] = "web-7c9b"
+        pod["spec"]["nodeName"] = "worker"
+        pod["status"]["conditions"][0]["status"] = "False"
+        pod["status"]["containerStatuses"][0].update(ready=False, state={"running": {}})
+
+
+@pytest.mark.parametrize(
+    "cause", ["paused", "scaled to zero", "unready", "failed deployment", "no permission", "recreated"]
+)
+def test_a_skipped_hold_is_named_and_not_promised(safe, kubernetes, cause):
+    add_skipped_web(kubernetes, cause)
+    kubernetes.add("cache", notify="signal", verify=True)
+    said = safe("put", NAME, "--canary", stdin=b"two").error
+    assert PLAN not in said
+    assert f"Deployment payments/web {UNVERIFIED}" in said
+
+
+def test_a_workload_that_has_its_first_pod_is_not_called_skipped(safe, kubernetes, server, tmp_path):
+    add_skipped_web(kubernetes, "recreated")
+    kubernetes.add("cache", notify="signal", verify=True)
+    assert safe("put", NAME, "--canary", stdin=b"two").code == 0
+    connection = Connection((server.url,), tmp_path / "ca.pem", tmp_path / "token")
+    with Store(connection, server.url, 30) as store:
+        assert UNVERIFIED in " ".join(store.canary_gaps(NAME))
+        admit(kubernetes.node, first_pods=(FirstPod("payments/Deployment/web", "payments/api", 0),))
+        assert UNVERIFIED not in " ".join(store.canary_gaps(NAME))
+
+
+def test_one_workload_that_holds_is_enough(safe, kubernetes):
+    add_skipped_web(kubernetes, "scaled to zero")
+    add_web(kubernetes, replicas=2, kind="StatefulSet")
+    kubernetes.add("cache", notify="signal", verify=True)
+    said = safe("put", NAME, "--canary", stdin=b"two").error
+    assert PLAN in said
+    assert UNVERIFIED not in said
 
 
 def version_of_cache(node):
