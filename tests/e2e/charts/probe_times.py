@@ -51,7 +51,7 @@ def sleeping(hook: str, seconds: int) -> Document:
 
 
 CASES: Final = {
-    "defaults": {"containers": [container(livenessProbe={"tcpSocket": {"port": ONCE}})]},
+    "defaults": {"containers": [container(livenessProbe={"tcpSocket": {"port": CLOSED}})]},
     "readiness": pod(readinessProbe=probe(ONCE, periodSeconds=8, failureThreshold=4)),
     "initial-delay": pod(livenessProbe=probe(initialDelaySeconds=45)),
     "timeout": pod(livenessProbe={"httpGet": {"port": SILENT}, "periodSeconds": 1, "timeoutSeconds": 12}),
