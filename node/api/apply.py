@@ -355,12 +355,13 @@ def _commands_for(
 def _shows_undo_to_end(api: AdminApi, secret: Declared, record: Record, origin: Origin) -> bool:
     """Return whether the secret reports an undo that ends when the restored values are declared.
 
-    The declaration need not ask for a canary, because the reverted commit may be the one that added `canary: true`.
+    A declaration without a canary cannot be told from a file that never changed. Programs compare values with such a
+    declaration, and it must not hide the undo of somebody's put.
     """
     canary = record.canary
-    if canary is None or not canary.undone:
+    if canary is None or not canary.undone or not _recognizes_revert(api, secret):
         return False
-    if canary.pause and _recognizes_revert(api, secret):
+    if canary.pause:
         return True
     if api.services.store.level < Level.AUTHORS:
         return False  # nodes before 0.10.0 write nothing

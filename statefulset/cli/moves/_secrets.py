@@ -111,8 +111,6 @@ class Copies:
         result = predictions[0].result if predictions else "unknown"
         if result in ("unchanged", "changed"):  # neither makes a new version, so the values are equal
             return
-        if predictions and result == "updated" and predictions[0].nothing_to_try:
-            return  # the values are equal, and the new version would only end the report of an undo
         if result == "unknown" and stored.version == 1:  # as after an earlier run
             output.note(f"warning: you may not read {self.name} in the store, so only its sizes were compared")
             return

@@ -245,7 +245,7 @@ def apply(secret, fields, grants, window, canary, pause, **new):
     if secret is None or secret.deleted or secret.current.fields != fields or lacks_pause:
         word = "created" if secret is None or secret.deleted else "updated"
         return put(secret, fields, grants=grants, window=window, canary=canary, pause=pause, **new), word
-    if secret.canary and secret.canary.undone:  # a revert ends the report of that undo
+    if canary and secret.canary and secret.canary.undone:  # a revert ends the report of that undo
         return put(secret, fields, grants=grants, window=window, **new), "updated"
     after = secret
     if grants is not None:

@@ -435,13 +435,13 @@ async def test_revert_with_an_applier_has_a_canary_unless_an_undo_comes_first(ap
 
 
 @pytest.mark.parametrize("tried", [{"canary": True}, PAUSE])
-async def test_revert_that_also_drops_the_canary_ends_the_report_of_the_undo(api, tried):
-    await write(api, "apply", b"new", **tried)
+async def test_unchanged_file_without_a_canary_does_not_hide_the_undo_of_a_put(api, tried):
+    await write(api, "put", b"new", **tried)
     await api.call("POST", f"{PATH}/undo")
-    for query, result in (("?dry_run=true", "updated"), ("", "updated"), ("", "unchanged")):
+    for query in ("?dry_run=true", ""):
         [entry] = (await write(api, "apply", b"old", query)).json["secrets"]
-        assert entry["result"] == result
-    assert (await api.call("GET", PATH)).json["canary"] is None
+        assert entry["result"] == "unchanged"
+    assert (await canary(api))["state"] == "undone"
     assert holders(api, b"old") == PODS
 
 
@@ -468,7 +468,7 @@ async def test_reverts_keep_the_last_different_value_in_the_history(api, declare
 async def test_revert_after_an_undo_is_accepted_above_a_quota(api, paused):
     await api.call("POST", f"{PATH}/undo")
     assert (await api.call("PATCH", "/v1/quotas", {"namespace": "payments", "bytes": 1})).status == 200
-    assert (await write(api, "apply", b"old")).status == 200
+    assert (await write(api, "apply", b"old", canary=True)).status == 200
     assert (await api.call("GET", PATH)).json["canary"] is None
 
 
