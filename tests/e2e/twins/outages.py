@@ -96,6 +96,10 @@ class NoApiServer(Trouble):
     cause = "API server cannot be reached"
 
     def begin(self) -> None:
+        # In a real cluster, these two lose their leases, and restart. The lab runs them without leader election, so the
+        # controller manager would go on with stale caches, take healthy nodes for unreachable, and evict their pods.
+        for program in ("kube-controller-manager", "kube-scheduler"):
+            self.undo.enter_context(control_plane.stopped(self.lab.hub, program))
         self.undo.callback(until, lambda: not self.evidence(), "the API server is ready")
         self.undo.enter_context(control_plane.stopped(self.lab.hub, "kube-apiserver"))
 

@@ -56,7 +56,10 @@ class Row:
                 self._wait_for(CELLS)
             until(self._is_healthy, "the store recovers")
             self._result.recovered = self._now()
-            self._result.problems += self._damage(store_pods)
+            damage = list(self._damage(store_pods))
+            self._result.problems += damage
+            if damage:
+                self._say("\n".join([*damage, self._store.report()]))
         return self._result
 
     def _now(self) -> float:
