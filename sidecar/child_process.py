@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import signal
 import sys
 
 
@@ -44,6 +45,8 @@ async def run(module: str, request: bytes, timeout_seconds: float) -> bytes:
         if child.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 child.kill()
+    if child.returncode == -signal.SIGXCPU:
+        raise ChildError("it used too much time on the CPU")
     if child.returncode or not output:
         # A negative return code is the number of the signal that killed the child.
         cause = (

@@ -22,7 +22,7 @@ from sidecar.log import counted, first_few, log
 from sidecar.render.renderer import Renderer, RenderPlan, render_templates
 from sidecar.settings.environment import Settings
 from sidecar.wire import messages as m
-from sidecar.wire import names
+from sidecar.wire import names, reasons
 
 if TYPE_CHECKING:
     from sidecar._hold.run import Hold
@@ -237,7 +237,10 @@ class FileWriter:
         try:
             swapped = write(update, own_namespace, plan.rendered, notify)
         except WriteError as error:
-            self._report_failure(update, error)
+            if smaller := self._smaller_plan(update, plan, error):
+                self._write_plan(update, own_namespace, smaller)
+            else:
+                self._report_failure(update, error)
             return
         if lost := update.removed_fields.keys() - self.files.manifest.secrets.keys():  # not even the rest has fitted
             update = replace(update, changes={**update.changes, **dict.fromkeys(lost)})
@@ -256,6 +259,16 @@ class FileWriter:
         hidden = self._renderer.hidden(own_namespace)
         unrendered = self._renderer.unrendered(plan)
         self._listener.on_written(update, plan.dropped, swapped, plan.failures, hidden, unrendered)
+
+    def _smaller_plan(self, update: FilesUpdate, plan: RenderPlan, error: WriteError) -> RenderPlan | None:
+        """Return a plan with which a running pod gets its secrets although a rendered file does not fit, if any."""
+        if error.code != reasons.NO_SPACE or not self.files.manifest.complete:
+            return None
+        # Foreign secrets from a former store give way first. Reporting the failure evicts them.
+        former = self.files.manifest.former_secrets(update.store) - update.changes.keys()
+        if any(map(self._room.is_foreign, former)):
+            return None
+        return self._renderer.without_largest(plan)
 
     def _warn_of_ignored_hold(self, update: FilesUpdate, app_started: bool) -> None:
         """Report a store that cannot hold the pod. A `safe` or safe-control of an older release does not."""

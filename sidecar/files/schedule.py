@@ -19,7 +19,7 @@ RETRY_SECONDS: Final = 5.0
 """Delay before a failed write, for example on a full volume, is tried again."""
 RENDER_RETRY_SECONDS: Final = 60.0
 """Delay before a failed rendering is tried again. It is long, because each attempt may start a process, only new
-secrets or another template can fix the failure, and every SYNC retries anyway.
+secrets or another template can fix most failures, and a change of the file's secrets retries anyway.
 """
 REMOVAL_DELAY_SECONDS: Final = 0.4
 """How long a removal waits for templates. This is enough for most, and leaves more than half of the second in which a
@@ -102,7 +102,10 @@ class WriteSchedule:
         self._inventory.record_written(update)
         self.dropped = dropped
         if not update.partial:  # after a partial update, the rest is still pending and its error still applies
-            self._retry_at = now + RENDER_RETRY_SECONDS if failed else None
+            if not failed:
+                self._retry_at = None
+            elif self._retry_at is None or not self.failure:  # otherwise frequent changes would postpone it for ever
+                self._retry_at = now + RENDER_RETRY_SECONDS
             self.error = reasons.RENDER_FAILED if failed else ""
             self.failure = failed
         return self._start_queued(now)

@@ -4,10 +4,10 @@ A file is rendered again only if its secrets, rule or template have changed. Val
 ones are read from the current files. Built-in formats are rendered at once, and templates in a child process
 (template.py).
 
-A file that fails keeps its content and is retried on each change, while other files are still updated. If it may
-contain a removed secret or field, it is dropped instead, until it can be rendered. So is a file with variables, because
-a container must not start with outdated ones. An optional file that does not exist yet only causes a warning. A foreign
-secret (see foreign.py) never makes a file fail.
+A file that fails, or does not fit in the volume, keeps its content and is retried, while other files are still updated.
+If it may contain a removed secret or field, it is dropped instead, until it can be rendered. So is a file with
+variables, because a container must not start with outdated ones. An optional file that does not exist yet only causes a
+warning. A foreign secret (see foreign.py) never makes a file fail.
 
 If a rendered file takes a secret's own path, the secret's files move to the directory RAW. The plain view still shows
 them.
@@ -88,6 +88,8 @@ class RenderPlan:
     """The secrets of which this update withdraws a value: that of one field, or all."""
     variables: frozenset[str] = frozenset()
     """The paths of the files that hold containers' variables."""
+    template_checksums: dict[str, int] = field(default_factory=dict)
+    """For each template that is attempted or keeps its failure, the checksum of its rule and text."""
 
     def record_omitted(self, path: str, names: Iterable[str]) -> None:
         """Record that a file was rendered without these foreign secrets, and add a warning."""
@@ -144,6 +146,8 @@ class Renderer:
         self._files = files
         self._outdated: dict[str, set[str]] = {}
         """For each file that failed, the secrets whose current value it lacks."""
+        self._template_errors: dict[tuple[str, int], str] = {}
+        """The error of each template that failed with the secrets in the files, by its path and checksum."""
 
     def plan(
         self,
@@ -215,7 +219,12 @@ class Renderer:
         if rule.format == TEMPLATE:
             from sidecar.render import _inputs  # imported here, because most pods have no template
 
-            names = _inputs.readable(template, names, own_namespace)
+            readable = _inputs.readable(template, names, own_namespace)
+            unread = set(names).difference(readable)
+            names = readable
+            plan.outdated_if_failed[rule.path] -= unread
+            plan.template_checksums[rule.path] = checksum
+            self._repeat_failure(rule.path, checksum, changes, changed_inputs=changed - unread)
         for name in names:
             if name not in plan.secrets:  # otherwise an earlier rule has read it
                 plan.secrets[name] = self._read_fields(name, changes)
@@ -231,6 +240,15 @@ class Renderer:
             self._render_replaced(plan, rule, checksum, secrets)
         else:
             self._render_built_in(plan, rule, checksum, secrets, foreign_names, own_namespace)
+
+    def _repeat_failure(self, path: str, checksum: int, changes: Changes, changed_inputs: set[str]) -> None:
+        """Raise the last RenderError of a template again, if only other secrets have changed since.
+
+        An attempt can take a minute, and would delay those secrets. A retry has no changes, so it makes an attempt.
+        """
+        error = self._template_errors.get((path, checksum))
+        if error and changes and not changed_inputs:
+            raise RenderError(error)
 
     def _removes_field(self, name: str, changes: Changes) -> bool:
         """Return whether a change removes the secret, or one of the fields that it has in the files."""
@@ -291,6 +309,31 @@ class Renderer:
         plan.rendered[rule.path] = RenderedFile(checksum, data, rule.mode)
         plan.record_omitted(rule.path, foreign_names - included.keys())
 
+    def without_largest(self, plan: RenderPlan) -> RenderPlan | None:
+        """Return the plan to try if this one does not fit in the volume, or None if no file can keep its content.
+
+        Files of a similar size fail together. As many as fit would leave no room for the next change of a secret.
+        """
+        contents = {}
+        for rule in self._rules:
+            file = plan.rendered.get(rule.path)
+            # Variables and replaced volumes stand for the secret itself, so they change together with it.
+            if file is not None and file.data and rule.format not in (ENVIRON, REPLACED):
+                contents[rule.path] = file.data
+        if not contents:
+            return None
+        smaller = _without_templates(plan)
+        largest = max(map(len, contents.values()))
+        for path, data in contents.items():
+            if 2 * len(data) < largest:
+                continue
+            if self._files.has_content(path, data):  # only a second copy does not fit
+                smaller.rendered[path] = replace(plan.rendered[path], data=None)
+            else:
+                error = f"{path}: its {len(data)} bytes do not fit in the volume; increase raftsafe.io/size"
+                smaller.record_failure(path, error)
+        return smaller
+
     def named(self, own_namespace: str) -> frozenset[str]:
         """Return the full names of the secrets that the rules list, or that their templates quote."""
         names = [name for rule in self._rules for name in rule.secrets]
@@ -308,6 +351,11 @@ class Renderer:
         self._outdated = {
             path: names for path, names in plan.outdated_if_failed.items() if path in failed
         } | plan.incomplete
+        self._template_errors = {
+            (path, checksum): plan.failures[path]
+            for path, checksum in plan.template_checksums.items()
+            if path in plan.failures
+        }
         return frozenset[str]().union(*self._outdated.values())
 
     def new_warnings(self, plan: RenderPlan) -> list[str]:

@@ -38,6 +38,7 @@ async def test_failed_child_reports_its_exit_status_but_not_its_output(module):
     for code, words in (
         ("raise SystemExit(3)", "code 3"),
         ("import os\nos.kill(os.getpid(), 9)", "signal 9"),
+        ("import os, signal\nos.kill(os.getpid(), signal.SIGXCPU)", "too much time on the CPU"),
         ("", "code 0"),
     ):
         with pytest.raises(ChildError, match=words):

@@ -96,6 +96,48 @@ async def test_full_volume_keeps_the_old_set_and_is_reported(rig, wait_until):
     assert b"is full" in err and b"the existing files are kept" in err
 
 
+@pytest.mark.slow
+async def test_templates_that_overfill_the_volume_stop_no_other_file(rig, wait_until):
+    node = await rig.node("safe-0")
+    node.put("shop/size", 1, {"value": b"1"})
+    node.put("shop/other", 1, {"value": b"1"})
+    grows = "{{ 'x' * (secret('size')|int) }}"
+    templates = {"a": grows, "b": grows, "c": grows, "small": "{{ secret('size') }} {{ secret('other') }}"}
+    rules = [{"path": path, "format": "template", "template": text} for path, text in templates.items()]
+    mount = f"mount -t tmpfs -o size=256k none {shlex.quote(str(rig.mount))}"
+    process = await start(rig, mount, f"{SIDECAR} run", SAFE_RENDER=json.dumps(rules))
+    await wait_until(lambda: seen(process, rig.mount / "a") == b"x")
+
+    node.put("shop/size", 2, {"value": b"100000"})
+    await wait_until(lambda: last_receipt(node).error)
+    assert seen(process, rig.mount / "small") == b"100000 1"
+    assert "a: its 100000 bytes do not fit" in last_receipt(node).report.render
+
+    node.put("shop/other", 2, {"value": b"2" * 20000})
+    await wait_until(lambda: last_receipt(node).placed["shop/other"] == 2)
+    assert seen(process, rig.mount / "other") == b"2" * 20000
+    assert seen(process, rig.mount / "small") == b"100000 " + b"2" * 20000
+    assert seen(process, rig.mount / "a") == b"x"
+    assert last_receipt(node).report.unrendered == ("shop/size",)
+
+    node.put("shop/size", 3, {"value": b"2"})
+    await wait_until(lambda: seen(process, rig.mount / "a") == b"xx")
+    await wait_until(lambda: not last_receipt(node).error)
+
+
+async def test_built_in_format_that_does_not_fit_keeps_its_content(rig, wait_until):
+    node = await rig.node("safe-0")
+    node.put("shop/db", 1, {"value": b"v1"})
+    mount = f"mount -t tmpfs -o size=192k none {shlex.quote(str(rig.mount))}"
+    process = await start(rig, mount, f"{SIDECAR} run", SAFE_RENDER="file=json:db")
+    await wait_until(lambda: seen(process, rig.mount / "db") == b"v1")
+    node.put("shop/db", 2, {"value": b"x" * 100000})
+    await wait_until(lambda: last_receipt(node).error)
+    assert last_receipt(node).error == "render_failed"
+    assert seen(process, rig.mount / "db") == b"x" * 100000
+    assert b"v1" in seen(process, rig.mount / "file")
+
+
 async def test_a_volume_without_inodes_keeps_the_old_set(rig, wait_until):
     node = await rig.node("safe-0")
     node.put("shop/db", 1, {"value": b"v1"})

@@ -106,6 +106,14 @@ def test_error_is_reported_until_a_write_succeeds():
     assert (pod.writes.error, pod.writes.render, pod.writes.due) == ("", "y is removed", None)
 
 
+def test_other_changes_do_not_postpone_the_retry_of_a_rendering():
+    pod = Pod(a=1)
+    for now in (0, 50):
+        [whole] = pod.sync(now, b=now + 1)
+        pod.writes.on_written(now, whole, {}, {"x": "x: no"})
+    assert pod.writes.due == RENDER_RETRY_SECONDS
+
+
 def test_kept_file_is_reported_with_its_hint_if_a_dropped_file_has_the_same_hint():
     pod = Pod(a=1)
     [whole] = pod.sync(0, b=1)

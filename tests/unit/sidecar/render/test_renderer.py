@@ -13,7 +13,7 @@ from sidecar.files.tree import WriteError
 from sidecar.render import renderer as module
 from sidecar.render.renderer import Renderer, render_templates
 from sidecar.render.template import MAX_CPU_SECONDS
-from sidecar.settings.render_rules import MAX_TEMPLATE_CHARACTERS, RenderRule, parse
+from sidecar.settings.render_rules import MAX_TEMPLATE_CHARACTERS, RenderRule, parse, parse_env
 from sidecar.wire.messages import Secret
 
 pytestmark = pytest.mark.slow
@@ -254,6 +254,49 @@ async def test_failed_file_reports_its_outdated_secrets(memory):
     assert pod.unrendered == {"shop/ks", "shop/db", "shop/api"}, "after a restart that is not known"
     await pod.write(gone=["shop/ks"])
     assert not pod.unrendered and not pod.failures
+
+
+@pytest.mark.parametrize("listed", [False, True])
+async def test_other_secret_does_not_wait_for_a_template_that_has_failed(memory, tmp_path, listed):
+    template = tmp_path / "t"
+    template.write_text("{{ secret('db', 'user') }}")
+    rule = {"path": "f", "format": "template", "template_file": str(template)}
+    pod = Pod(memory, json.dumps([rule | {"secrets": ["db"]} if listed else rule]))
+    await pod.write(secret("shop/db", user=b"u"), secret("shop/api"))
+    await pod.write(secret("shop/db", 2))
+    failures = pod.failures
+    assert list(failures) == ["f"]
+
+    assert pod.anew(secret("shop/api", 2)) == set()
+    await pod.write(secret("shop/api", 2))
+    assert pod.failures == failures
+    assert pod.unrendered == {"shop/db"}
+    assert pod.anew(secret("shop/api", 3)) == set()
+
+    assert pod.anew() == {"f"}, "a retry"
+    assert pod.anew(secret("shop/db", 3)) == {"f"}
+    template.write_text("{{ secret('db') }}")
+    await pod.write(secret("shop/api", 3))
+    assert (memory / "f").read_text() == "v2"
+    assert not pod.failures
+
+
+async def test_unchanged_content_does_not_fail_for_lack_of_room(memory):
+    pod = Pod(memory, json.dumps([{"path": "f", "format": "template", "template": "{{ secrets | length }}"}]))
+    await pod.write(secret("shop/db"))
+    plan = await render_templates(pod.renderer.plan({"shop/db": secret("shop/db", 2)}, "shop"), "shop")
+    smaller = pod.renderer.without_largest(plan)
+    assert smaller.rendered["f"].data is None
+    assert not smaller.failures
+    assert pod.renderer.without_largest(smaller) is None
+
+
+def test_variables_never_give_way_for_lack_of_room(memory):
+    """They would be dropped, and a container that restarts needs them."""
+    renderer = Renderer(tuple(parse_env("db").values()), Generations(str(memory)))
+    plan = renderer.plan({"shop/db": secret("shop/db")}, "shop")
+    assert plan.rendered
+    assert renderer.without_largest(plan) is None
 
 
 async def test_incomplete_file_of_a_new_pod_reports_its_missing_secrets(memory):
