@@ -39,8 +39,9 @@ def print_rollout(progress: Rollout) -> None:
         output.say(canaries.describe_canary(progress.canary))
     output.say(summarize(progress))
     _print_untried(progress)
-    if progress.outdated and not on_undone_version(progress):  # the summary has counted those
-        output.say(f"pods that use it only after a restart: {len(progress.outdated)}")
+    summarized = on_undone_version(progress)
+    if outdated := [pod for pod in progress.outdated if pod not in summarized]:
+        output.say(f"pods that use it only after a restart: {len(outdated)}")
     if rows := _table.rows(progress):
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
 

@@ -150,6 +150,15 @@ def test_pod_that_still_runs_with_an_undone_version_does_not_count(wait):
     assert lines[-1] == "undone: the previous value is back, as version 3. Do not revoke it at its provider."
 
 
+@pytest.mark.parametrize(("earlier", "counted"), [(5, []), (2, ["pods that use it only after a restart: 1"])])
+def test_pod_of_the_last_undo_does_not_hide_one_of_an_earlier_undo(wait, earlier, counted):
+    canary = made(Canary, version=4, before=3, state="undone", why="shop/web-d: it crashed")
+    pods = [pod("web-c", 5, pinned=True, in_use=earlier), pod("web-d", 5, pinned=True, in_use=4)]
+    _, lines = wait([Rollout(NAME, 5, pods, [], canary=canary)])
+    assert "shop/db version 5: 1 of 2 pods have it; 1 still runs with the undone version" in lines
+    assert [line for line in lines if "only after a restart" in line] == counted
+
+
 @pytest.mark.parametrize(
     ("polls", "outcome"),
     [
