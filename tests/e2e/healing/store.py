@@ -87,7 +87,7 @@ class Store:
     def report(self) -> str:
         """For whoever has only the output of a failed run."""
         out = [done.stdout + done.stderr for done in (self.safe("doctor"), self.safe("status"))]
-        logs = ["-n", NAMESPACE, "logs", "--tail=400", "--request-timeout=10s"]
+        logs = ["-n", NAMESPACE, "logs", "--tail=-1", "--request-timeout=10s"]
         asked = [["get", "nodes,pods,pvc", "-A", "-o", "wide"], ["-n", NAMESPACE, "events"]]
         asked.append([*logs, "--prefix", "--selector", "app.kubernetes.io/component=control"])
         for each in (*asked, *([*logs, name, "-c", "node"] for name in NODES)):
