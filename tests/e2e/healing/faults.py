@@ -103,6 +103,16 @@ class Flip(Fault):
 class Full(Fault):
     """Somebody else's file takes every free byte. The store has to be healthy while it is still there."""
 
+    def __init__(self, store: Store, name: str) -> None:
+        super().__init__(store, name)
+        # A node keeps the values that an earlier row purged for up to a minute. If its volume fills up meanwhile, it
+        # erases them at once, and the volume does not stay full.
+        until(self._has_erased, f"{name} has erased all purged values", pause=2)
+
+    def _has_erased(self) -> bool:
+        nodes = self.store.healthy()
+        return bool(nodes) and not nodes[self.name]["disk"].get("erasing")
+
     def begin(self) -> None:
         self.store.volume(self.name).fill()
 
