@@ -18,7 +18,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: worker
-          image: localhost/raftsafe/node:0.10.0
+          image: localhost/raftsafe/node:0.11.0
           resources:
             requests: {cpu: 10m, memory: 32Mi}
             limits: {memory: 256Mi}

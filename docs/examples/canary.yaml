@@ -28,7 +28,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: web
-          image: localhost/raftsafe/node:0.10.0
+          image: localhost/raftsafe/node:0.11.0
           resources:
             requests: {cpu: 10m, memory: 32Mi}
             limits: {memory: 256Mi}
@@ -82,7 +82,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: payments
-          image: localhost/raftsafe/node:0.10.0
+          image: localhost/raftsafe/node:0.11.0
           resources:
             requests: {cpu: 10m, memory: 32Mi}
             limits: {memory: 256Mi}

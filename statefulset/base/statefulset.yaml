@@ -95,7 +95,7 @@ spec:
       initContainers:
         # Creates the store's identity once for all pods, or fetches the existing one, into memory.
         - name: identity
-          image: localhost/raftsafe/node:0.10.0
+          image: localhost/raftsafe/node:0.11.0
           imagePullPolicy: IfNotPresent
           command: [safe-control, identity]
           env:
@@ -130,7 +130,7 @@ spec:
               readOnly: true
       containers:
         - name: node
-          image: localhost/raftsafe/node:0.10.0
+          image: localhost/raftsafe/node:0.11.0
           imagePullPolicy: IfNotPresent
           env:
             - name: SAFE_NAME

@@ -18,6 +18,7 @@ RELEASES: Final = (
     "ad9cab23",
     "e219d480",
     "c263f047",
+    "75136d8d",
 )
 """The commit of each release, oldest first."""
 

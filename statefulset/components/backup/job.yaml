@@ -60,7 +60,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: localhost/raftsafe/node:0.10.0
+              image: localhost/raftsafe/node:0.11.0
               imagePullPolicy: IfNotPresent
               # --prove is the old spelling of --verify. It also works if the image is set to an earlier release.
               command: [safe, backup, save, --into, /backups, --prove, --keep, "14", --timeout, "300"]

@@ -15,8 +15,8 @@ FIRST: Final = "c4a5339"
 """The first release."""
 FIRST_CHART: Final = "da1cc55"
 """0.2.0, the first release with a Helm chart."""
-LAST_RELEASE: Final = "c263f047"
-"""0.9.0. CI upgrades from it, and compares names and behavior with it."""
+LAST_RELEASE: Final = "75136d8d"
+"""0.10.0. CI upgrades from it, and compares names and behavior with it."""
 PLACES: Final = frozenset({"site-packages", "dist-packages"})
 MAIN: Final = """\
 import importlib, os, sys

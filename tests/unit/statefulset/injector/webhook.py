@@ -12,7 +12,7 @@ import jsonpatch
 from statefulset.injector.admission import review
 from statefulset.injector.patch import InjectorSettings
 
-INJECTOR = InjectorSettings(image="raftsafe/sidecar:0.10.0", nodes="safe.raftsafe.svc:8400")
+INJECTOR = InjectorSettings(image="raftsafe/sidecar:0.11.0", nodes="safe.raftsafe.svc:8400")
 
 
 def pod(annotations: dict[str, str] | None = None, **spec: Any) -> dict[str, Any]:
