@@ -4,6 +4,7 @@ server.py     listens; middleware.py applies limits.py, auth.py and audit.py to 
 handlers.py   connects each route to its handler; decoding.py validates, and problems.py reports errors
 admin_api.py  has what all handlers share; interfaces.py declares what they need from the node
 secrets.py    writes one secret; apply.py writes many, and rotate.py rotates one
+              _batch_rights.py checks the permissions for the secrets of an apply
 values.py     decrypts stored values; secret_reads.py and views.py serve only metadata
               _authorship.py and _version_changes.py tell who wrote each version, and what it changed
 workloads.py  explains grants and rollouts; privacy.py hides the pods of other namespaces

@@ -169,11 +169,18 @@ class Authorizer:
         The whole namespace is checked first, because that answer covers every secret in it. A second review finds roles
         that are limited to resourceNames. So an authorizer that denies individual names, which RBAC cannot do, has no
         effect. A part of the store is checked only by its name, because safe-control's role lists the empty name.
+
+        If an earlier request has shown that the user has the right in all namespaces, that answer is kept fresh and
+        used instead. `safe apply` reads the secrets of a file one by one, and would wait for a review of each
+        namespace.
         """
         if right.resource == CLUSTERS:
             return await self._look_up(self._rights, (user, right))
         whole_namespace = _namespace_wide_right(right.verb, right.resource, right.subresource, right.namespace)
         if self._rights.peek((user, whole_namespace)):
+            return True
+        everywhere = _namespace_wide_right(right.verb, right.resource, right.subresource, "")
+        if self._rights.latest((user, everywhere)) and await self._look_up(self._rights, (user, everywhere)):
             return True
         if await self._look_up(self._rights, (user, whole_namespace)):
             return True

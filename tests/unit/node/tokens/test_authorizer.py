@@ -370,3 +370,19 @@ async def test_cached_right_is_used_while_open_reviews_hang(authorizer, api, clo
     assert await authorizer.may(SA, access())
     release.set()
     await asyncio.gather(*tasks)
+
+
+async def test_a_right_in_all_namespaces_saves_their_reviews_until_it_is_withdrawn(authorizer, api, clock):
+    everywhere = access(namespace="")
+    api.rights = {("alice", everywhere), ("alice", access(namespace="own"))}
+    assert await authorizer.may(ALICE, everywhere)
+    for number in range(20):
+        assert await authorizer.may(ALICE, access(namespace=f"team{number}", name="db"))
+    assert api.accessed == [everywhere]
+    assert not await authorizer.may(ALICE, access(subresource="value"))
+    assert not await authorizer.may(SA, access())
+
+    api.rights.remove(("alice", everywhere))
+    clock.seconds += 11
+    assert not await authorizer.may(ALICE, access(namespace="team1", name="db"))
+    assert await authorizer.may(ALICE, access(namespace="own", name="db"))
