@@ -1,4 +1,5 @@
 # Copies the scheduled backups to object storage: see backup.md. Apply it in the store's namespace.
+# It shares a ReadWriteOnce volume with the backup job, so one may wait for the other. It skips an unfinished backup.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -1,4 +1,14 @@
-"""Converts a record of a backup into what a restore writes. Verification, dry runs and restores all use this."""
+"""Converts a record of a backup into what a restore writes. Verification, dry runs and restores all use this.
+
+A restore writes a secret's current value, timestamp, grants and validity window. In a new store, version numbers
+restart at 1. Earlier versions are not restored, and deleted secrets stay deleted. A restored version keeps its author,
+and the audit log shows who restored it. If a canary was in progress, pods get the version from before it, and
+`safe rollback --to` can deliver the other.
+
+If a secret that has grants cannot be restored, the restore is incomplete. Running pods then keep the files of every
+secret that the store lacks, as they do if the new store has another name (SAFE_CLUSTER) than the lost one. A pod
+without `raftsafe.io/secrets` that starts during a restore may get some secrets a few seconds later.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,11 @@
 Each backup has its own random key, which is encrypted in two ways. The root key of the store wraps it for that store's
 nodes. It is also encrypted for each *recovery key*, whose private half operators keep outside the cluster (HPKE in base
 mode, as for `safe seal`).
+
+Line 1 is `raftsafe backup 1`. Line 2 is JSON with `made`, `made_ms`, `cluster`, `store` (the store's identity), `index`
+(the position in the Raft log), `secrets` (a count), `release`, `key_for_store` and `key_for_recovery`. The backup's key
+is 32 random bytes. `key_for_recovery` maps each recovery key's ID to that key, encrypted with the info
+`raftsafe backup 1`.
 """
 
 from __future__ import annotations

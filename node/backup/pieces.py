@@ -3,6 +3,11 @@
 A piece's nonce encodes its position and whether it is the last, and the key is derived from the plaintext header. So
 decryption fails if any byte was changed, if a piece was moved, repeated or dropped, or if the file was truncated or
 extended.
+
+A piece is 65536 bytes encrypted with AES-256-GCM, plus a 16-byte tag. The last has 0 to 65536 bytes. Their key is
+derived from the backup's key and the SHA-256 of the header. Counting from 0, the nonce of piece n is 2n, or 2n+1 for
+the last piece, as 12 big-endian bytes. The plaintext is a snapshot (node/store/snapshot.py) in chunks, each prefixed
+with a 4-byte big-endian length. The snapshot's data keys are wrapped by the backup's key.
 """
 
 from __future__ import annotations

@@ -99,7 +99,7 @@ class RootKey:
             raise Fatal(
                 f"the data was encrypted with root key {needed_id}, but the mounted key is {' and '.join(ciphers)}",
                 hint="restore the Secret that contains the original root key; nothing was changed or deleted. "
-                f"See {DOCS}/etcd-restore.md#if-no-store-node-is-running",
+                f"See {DOCS}/recovery.md#if-no-store-node-is-running",
             )
         try:
             return ciphers[needed_id].open(

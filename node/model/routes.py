@@ -296,7 +296,7 @@ SAVE_BACKUP: Final = Route(
     "GET", "/v1/backup", Nothing, q.ReadQuery, bytes,
     action="backup.save", operation="saveBackup", needs=(GET_BACKUP,), cost=100, streams=True,
     errors=("conflict", *_RETRY),
-    doc="Download an encrypted point-in-time backup of the whole store (docs/reference/backups.md).\n\nIt is "
+    doc="Download an encrypted point-in-time backup of the whole store (docs/backup.md).\n\nIt is "
     "complete only if its last chunk arrived, so verify it. A store without a recovery key returns 409.",
 )
 VERIFY_BACKUP: Final = Route(

@@ -20,7 +20,7 @@ ROTATED_KEYS_FILE: Final = "keys.json"
 ENCRYPTED_FILE: Final = "kms.json"
 """The Secret's only key when a KMS encrypts the identity."""
 _LOST_KEY_URL: Final = f"{DOCS}/recovery.md#the-root-key"
-_WRONG_KEY_URL: Final = f"{DOCS}/etcd-restore.md#if-no-store-node-is-running"
+_WRONG_KEY_URL: Final = f"{DOCS}/recovery.md#if-no-store-node-is-running"
 
 
 @dataclasses.dataclass(frozen=True)

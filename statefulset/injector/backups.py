@@ -4,6 +4,8 @@ Velero skips Secret volumes, but copies an emptyDir whatever its medium. It read
 whether the backup copies volumes by default, and splits them at commas without trimming spaces.
 
 https://velero.io/docs/main/file-system-backup/
+
+K8up and VolSync do not copy memory volumes, according to the source code of K8up and the manual of VolSync.
 """
 
 from __future__ import annotations

@@ -23,7 +23,17 @@ from .manual import (
     wrong_names,
 )
 
-POINTERS = tuple(ROOT / "docs" / page for page in ("api.md", "commands.md", "settings.md", "reference/lifetimes.md"))
+POINTERS = tuple(
+    ROOT / "docs" / page
+    for page in (
+        "api.md",
+        "commands.md",
+        "settings.md",
+        "etcd-restore.md",
+        "reference/backups.md",
+        "reference/lifetimes.md",
+    )
+)
 """Pages that moved, but that the messages of released versions name."""
 
 TOX = re.compile(r"tox run -e ([\w,-]+)")

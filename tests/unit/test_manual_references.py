@@ -13,6 +13,7 @@ RELEASED = (
     "backup.md#restore",
     "clusters.md#autoscalers-and-spot-machines",
     "commands.md",
+    "etcd-restore.md",
     "etcd-restore.md#if-no-store-node-is-running",
     "install.md",
     "keys.md",

@@ -6,4 +6,8 @@ _ownership.py     decides what the deletion of a SafeSecret does
 drift.py          describes the changes that a SafeSecret reverts
 _write_events.py  turns a write's warnings into Events; _spec_events.py warns once of a risky spec
 canary_events.py  records the progress of canaries, also on the workloads that _canary_workloads.py finds
+
+After a restore of etcd, a secret whose SafeSecret was created since the snapshot stays in the store. A SafeSecret with
+`generate` that was deleted since returns with the values that it had, unless its secret was purged too, or was deleted
+in the last 15 minutes.
 """

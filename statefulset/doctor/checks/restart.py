@@ -51,7 +51,7 @@ def _check_keys(facts: Facts) -> Iterator[Finding]:
     if troubles:
         names = sorted(troubles)
         what = f"a new pod would not get the root key of {few(names)}: {troubles[names[0]]}"
-        remedy = f"{DO_NOT_RESTART}, which may have the only copy of the key; see {DOCS}/etcd-restore.md"
+        remedy = f"{DO_NOT_RESTART}, which may have the only copy of the key; see {DOCS}/recovery.md#restoring-etcd"
         yield Finding("restart", "FAIL", what, remedy)
 
 

@@ -154,4 +154,5 @@ def test_the_page_at_night(cluster: DevCluster, tmp_path: Path) -> None:
         cluster.kill_all()
         shutil.rmtree(cluster.folders.identity)
         follow(lines)
-    assert list(page) == ["The KMS key"], "a chapter that neither this test nor test_kms.py has tried"
+    untried = [chapter for chapter, commands in page.items() if commands]
+    assert untried == ["The KMS key", "Restoring etcd"], "test_kms.py and test_runbooks.py try only these"

@@ -1,4 +1,4 @@
-"""Types docs/etcd-restore.md and the way back in docs/operating.md with kubectl, against a real API server.
+"""Types the steps for etcd in docs/recovery.md and the way back in docs/operating.md with kubectl, against a real API server.
 
 There is no kubelet, so the tests call a node's identity keeper and the init container's code themselves. In place of
 restoring etcd, they put the earlier objects back. RAFTSAFE_LEAVING_SECRETS=200 moves that many secrets back.
@@ -29,10 +29,10 @@ from statefulset.kube.objects import Objects
 from . import programs
 from .clusters import account, reconciler
 from .control_plane import Store, control_plane
-from .programs import ROOT, blocks, need, shell
+from .programs import blocks, need, shell
 
 SECRET, CONFIG_MAP = (f"/api/v1/namespaces/raftsafe/{plural}/{NAME}" for plural in ("secrets", "configmaps"))
-SAVE = (ROOT / "docs/etcd-restore.md").read_text("utf-8").split("```sh\n")[1].partition("```")[0]
+SAVE, WITH_A_NODE, WITHOUT_A_NODE = blocks("recovery.md", "Restoring etcd")
 COPY, FIND_WORKLOADS = blocks("operating.md", "Move back to Kubernetes Secrets")
 LEAVING_SECRETS = int(os.environ.get("RAFTSAFE_LEAVING_SECRETS", "5"))
 NAMESPACES = ("till", "bank", "team-7")
@@ -109,13 +109,13 @@ async def test_the_keys_of_another_store_are_replaced_only_once_they_are_deleted
         restored.plane.http.put(path, json={"metadata": {"name": NAME}, "data": data}).raise_for_status()
     await restored.keeper.reconcile()
     assert "nothing was changed" in restored.keeper.restart_trouble
-    restored.type(*blocks("etcd-restore.md", "If a store node is running"))
+    restored.type(WITH_A_NODE)
     assert await restored.keeper.reconcile() is None
     assert not restored.keeper.restart_trouble and restored.new_pod_has_the_keys()
 
 
 async def test_a_saved_copy_replaces_the_restored_secret_which_is_kept(restored):
-    (script,) = blocks("etcd-restore.md", "If no store node is running")
+    script = WITHOUT_A_NODE
     old_key = restored.plane.http.get(SECRET).json()["data"]["root.key"]
     restored.type(script)
     assert restored.new_pod_has_the_keys()

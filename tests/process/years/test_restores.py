@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from ..integrations.programs import ROOT, blocks
+from ..integrations.programs import blocks
 from .cluster import RUNNING, until
 
 IDENTITY = "/api/v1/namespaces/raftsafe/secrets/raftsafe-identity"
-SAVE = (ROOT / "docs/etcd-restore.md").read_text("utf-8").split("```sh\n")[1].partition("```")[0]
+SAVE, _, WITHOUT_A_NODE = blocks("recovery.md", "Restoring etcd")
 
 
 def rotate(cluster, key: str, *, retire: bool) -> str:
@@ -46,8 +46,8 @@ def test_etcd_is_restored_from_before_a_new_root_key_while_no_member_runs(cluste
     with cluster.kubelet.powered_off():
         cluster.plane.restore()
     remedy = cluster.doctor_names_first("pods", "root key")
-    assert "etcd-restore.md#if-no-store-node-is-running" in remedy
-    cluster.type(*blocks("etcd-restore.md", "If no store node is running"))
+    assert "recovery.md#if-no-store-node-is-running" in remedy
+    cluster.type(WITHOUT_A_NODE)
     cluster.type("rm raftsafe-key-replaced.yaml")
     cluster.gets(RUNNING, value)
     cluster.works()

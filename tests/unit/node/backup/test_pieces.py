@@ -71,4 +71,4 @@ def test_at_most_one_piece_is_buffered() -> None:
     for _ in range(20):
         opener.feed(sealer.feed(b"x" * PIECE_BYTES))
     assert len(sealer._buffer) <= PIECE_BYTES and len(opener._buffer) <= PIECE_BYTES + TAG_BYTES
-    assert pieces.PIECE_BYTES == 65536, "docs/reference/backups.md has it too"
+    assert pieces.PIECE_BYTES == 65536, "the module's docstring has it too"

@@ -50,7 +50,9 @@ def test_every_refusal_names_the_loss_and_the_remedy():
         assert isinstance(refusal, Refuse)
         assert "raftsafe-identity" in refusal.message
         exists = seen.secret_key_id or seen.defect
-        assert ("etcd-restore.md#" if exists else "kubectl -n team-a create -f COPY") in refusal.hint
+        assert (
+            "recovery.md#if-no-store-node-is-running" if exists else "kubectl -n team-a create -f COPY"
+        ) in refusal.hint
         assert "delete " not in refusal.hint and "apply" not in refusal.hint
         assert "nothing was changed" in refusal.hint
         if seen.recorded_key_id and not seen.defect:

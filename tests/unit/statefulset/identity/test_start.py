@@ -160,7 +160,10 @@ def test_a_damaged_encrypted_identity_is_refused_with_the_remedy(api, pods, capl
     api.objects["secrets", "raftsafe-identity"] = secret | {"data": {"kms.json": "e30="}}
     env = pods[0].env | {"SAFE_KMS_SOCKET": str(pods[0].run_dir / "kms.sock")}
     assert start.run(env, lambda _: None) == start.REFUSED
-    assert "kms.json of the identity is damaged" in caplog.text and "etcd-restore.md#" in caplog.text
+    assert (
+        "kms.json of the identity is damaged" in caplog.text
+        and "recovery.md#if-no-store-node-is-running" in caplog.text
+    )
 
 
 @pytest.mark.parametrize("plugin", [False, True])
