@@ -110,6 +110,7 @@ class FileWriter:
                 jitter,
                 lambda _: self._send_report(),
                 self.files.clear_pending_notification,
+                settings.verify_route,
             )
         self._hold: Hold | None = None
         """Decides when a held pod may become Ready. None without `hold=yes`, and in init mode."""
@@ -249,8 +250,8 @@ class FileWriter:
         if self._notifier is not None:
             changed = swapped and self.files.changed
             self._notifier.on_files_written(update.index, changed or misses_version, changed and notify)
-        if self._hold is not None:
-            self._hold.on_files_written(update.index, update.trials)
+            if self._hold is not None:
+                self._hold.on_files_written(update.index, update.trials, changed)
         self._warn_of_ignored_hold(update, app_started)
         for warning in self._renderer.new_warnings(plan):
             log(f"warning: {warning}")

@@ -65,6 +65,12 @@ class Lifecycle(Part, frozen=True):
     pre_stop: Hook | None = None
 
 
+class Port(Part, frozen=True):
+    name: str = ""
+    container_port: _Count = 0
+    protocol: str = "TCP"
+
+
 class Container(Part, frozen=True):
     name: str = ""
     image: str = ""
@@ -77,6 +83,14 @@ class Container(Part, frozen=True):
     liveness_probe: Probe | None = None
     startup_probe: Probe | None = None
     lifecycle: Lifecycle = Lifecycle()
+    ports: tuple[Port, ...] = ()
+
+    def port_number(self, port: str) -> int | None:
+        """Return the number of the TCP port that it declares with this name or number, if any."""
+        for each in self.ports:
+            if each.protocol == "TCP" and port in (each.name, str(each.container_port)):
+                return each.container_port
+        return None
 
     @property
     def is_native_sidecar(self) -> bool:

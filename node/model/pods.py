@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import PurePosixPath
 from typing import Any, Final, NamedTuple
 
+from node.model import _short_verify
 from node.model._lenient import convert
 from node.model._pod import AnyPod, Container, Probe, decode
 from sidecar.settings import render_rules, replacement
@@ -21,7 +22,6 @@ from sidecar.wire import names
 _STORE: Final = re.compile(r"\bsafe-delivery\.([a-z0-9-]+)")
 _WORD: Final = re.compile(r"[a-z0-9./-]+")
 _REPLACE: Final = "raftsafe.io/replace-secrets"
-_MESH_PROXIES: Final = ("istio-proxy", "linkerd-proxy")
 
 
 class Request(NamedTuple):
@@ -125,7 +125,7 @@ def holds(pod: AnyPod, store: str) -> bool:
 def template_holds(template: Mapping[str, Any], store: str) -> bool:
     """Return whether the pods of a template would have `hold=yes`, in their own sidecar or an injected one."""
     pod = decode(template)
-    return holds(pod, store) or "hold=yes" in pod.metadata.annotations.get("raftsafe.io/verify", "").split()
+    return holds(pod, store) or _short_verify.asks_for_hold(pod)
 
 
 def notify_kind(pod: AnyPod, store: str) -> str:
@@ -163,7 +163,7 @@ def probes_only_port(pod: AnyPod) -> bool:
 def _probes(pod: AnyPod) -> list[Probe]:
     containers = decode(pod).spec.all_containers
     volumes = {volume for container in containers for volume in _target_volumes(container)}
-    applications = [each for each in containers if not each.is_ours and each.name not in _MESH_PROXIES]
+    applications = [each for each in containers if not each.is_ours and each.name not in _short_verify.MESH_PROXIES]
     readers = [each for each in applications if any(mount.name in volumes for mount in each.volume_mounts)]
     return [probe for each in readers or applications for probe in (each.readiness_probe, each.startup_probe) if probe]
 

@@ -234,7 +234,7 @@ def _verify_seconds(sidecar: Container) -> float:
     """Return how long a sidecar's `verify` check may take to pass."""
     text = next((variable.value for variable in sidecar.env if variable.name == "SAFE_VERIFY"), "")
     try:
-        rule = parse_verify(text)
+        rule = parse_verify(text, holds=True)
     except ValueError:
         return 0.0  # the sidecar refuses it too, and never starts
     return 0.0 if rule is None else rule.delay + rule.within + rule.timeout

@@ -41,6 +41,7 @@ class Hold:
     ) -> None:
         assert settings.verify is not None
         self._rule = settings.verify
+        self._route = settings.verify_route
         self._restarts = in_use.restarts_on_change(settings)
         self._files = files
         self._notifier = notifier
@@ -51,6 +52,8 @@ class Hold:
         """None unless the pod is held."""
         self._index = 0
         """The log index of the files."""
+        self._is_check_current = False
+        """Whether the last check began after the last change of the files."""
         self._checking: asyncio.Task[None] | None = None
 
     @property
@@ -58,9 +61,11 @@ class Hold:
         """Whether the notifier must leave the health checks to the hold."""
         return self._trial is Trial.RUNNING
 
-    def on_files_written(self, index: int, on_trial: Mapping[str, int] | None) -> None:
+    def on_files_written(self, index: int, on_trial: Mapping[str, int] | None, changed: bool = False) -> None:
         """Begin, continue or end the hold. `on_trial` is what the node has said about these files, if anything."""
         self._index = index
+        if changed:
+            self._is_check_current = False
         trial = None
         if self._files.hold_marker == manifest.HELD:
             is_restart_due = self._restarts and self._files.notification_pending
@@ -106,11 +111,14 @@ class Hold:
         while True:
             await asyncio.sleep(pause)
             await self._wait_for_port()
-            outcome = await probe(self._rule)
+            self._is_check_current = True
+            outcome = await probe(self._rule, self._route)
             if not outcome.error:
                 break
             pause = self._record_failure(outcome.error)
         self._release("verify has passed", is_verified=self._trial is Trial.RUNNING)
+        if self._is_check_current:
+            self._notifier.adopt_health_check(outcome)
         self._on_change()
 
     async def _wait_for_port(self) -> None:

@@ -16,6 +16,7 @@ from sidecar.log import log
 from sidecar.notify.check import check
 from sidecar.notify.schedule import FollowUp
 from sidecar.notify.send import Outcome, probe, send
+from sidecar.settings._route import LOOPBACK, Route
 from sidecar.settings.notify_rule import NotifyRule, VerifyRule
 from sidecar.wire._sentences import NotifyWords
 
@@ -46,7 +47,7 @@ class Notifier:
     """Runs the timers and attempts that a FollowUp schedules.
 
     `jitter` returns a random number from 0 to 1. `report` is called when the application's state has changed, and
-    `on_all_notified` when the application has been notified of every change.
+    `on_all_notified` when the application has been notified of every change. `route` is that of `verify`.
     """
 
     def __init__(
@@ -56,9 +57,11 @@ class Notifier:
         jitter: Callable[[], float],
         report: Callable[[m.Report], None],
         on_all_notified: Callable[[], None] = lambda: None,
+        route: Route = LOOPBACK,
     ) -> None:
         self.follow_up = FollowUp(notify, verify)
         self._notify = notify
+        self._route = route
         self._chance = jitter
         """Returns a random number from 0 to 1."""
         self._report = report
@@ -88,6 +91,12 @@ class Notifier:
         self._schedule_attempt()
         if self._next_check is None:
             self._next_check = asyncio.get_running_loop().call_later(0, self._check_application)
+
+    def adopt_health_check(self, outcome: Outcome) -> None:
+        """Take the check that has just ended a hold as the one that is due. A provider may refuse a second call."""
+        if self.follow_up.due is not None and not self.follow_up.notification_due:
+            self.follow_up.begin()
+            self._finish_attempt(outcome)
 
     def cancel(self) -> None:
         """Cancel all timers before the process exits. An attempt in progress is abandoned, and its process killed."""
@@ -133,7 +142,9 @@ class Notifier:
         """Start the notification or the health check that is due."""
         self._timer = None
         rule = self.follow_up.begin()
-        self._attempt = asyncio.get_running_loop().create_task(_attempt(rule, self.follow_up.retried_error))
+        self._attempt = asyncio.get_running_loop().create_task(
+            _attempt(rule, self.follow_up.retried_error, self._route)
+        )
         self._attempt.add_done_callback(
             self._on_notification_done if isinstance(rule, NotifyRule) else self._on_health_check_done
         )
@@ -175,8 +186,10 @@ class Notifier:
         self._report(self.follow_up.report())
 
 
-async def _attempt(rule: NotifyRule | VerifyRule, retried_error: str) -> Outcome:
-    return await probe(rule) if isinstance(rule, VerifyRule) else Outcome(await send(rule, retried_error))
+async def _attempt(rule: NotifyRule | VerifyRule, retried_error: str, route: Route) -> Outcome:
+    if isinstance(rule, VerifyRule):
+        return await probe(rule, route)
+    return Outcome(await send(rule, retried_error))
 
 
 def _outcome_of(task: asyncio.Task[Outcome]) -> Outcome:

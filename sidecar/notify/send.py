@@ -6,7 +6,8 @@ containers are visible if the pod has `shareProcessNamespace: true`
 (https://kubernetes.io/docs/tasks/configure-pod-container/share-process-namespace/).
 
 Each HTTP request runs as `python -m sidecar.notify.send`, because importing http.client would permanently cost the
-sidecar 1.6 MiB. That process reads msgpack [method, url, seconds], and writes its Outcome as a msgpack array.
+sidecar 1.6 MiB. That process reads the method, the URL, the seconds and the fields of a Route, and writes its Outcome.
+Both are msgpack arrays.
 
 In a signal rule, `what` is the signal's name and `target` is a process name or a pid file. In an HTTP rule, they are
 the method and the URL. `proc` is the mount point of procfs. A name matches a process's name, executable or script.
@@ -15,7 +16,7 @@ A pid file must be in a volume of the pod. A request has no body.
 
 from __future__ import annotations
 
-import contextlib
+import dataclasses
 import errno
 import os
 import re
@@ -26,6 +27,8 @@ from typing import Final, NamedTuple
 
 import msgpack
 
+from sidecar.log import first_few
+from sidecar.settings._route import LOOPBACK, Route
 from sidecar.settings.notify_rule import RESTART, NotifyRule, VerifyRule, parse_loopback_url
 from sidecar.wire import _sentences
 from sidecar.wire._sentences import NotifyWords
@@ -73,16 +76,16 @@ async def send(rule: NotifyRule | VerifyRule, retried_error: str = "") -> str:
     return (await probe(rule)).error
 
 
-async def probe(rule: NotifyRule | VerifyRule) -> Outcome:
+async def probe(rule: NotifyRule | VerifyRule, route: Route = LOOPBACK) -> Outcome:
     """Send the HTTP request of a rule from a child process."""
     from sidecar import child_process  # imported here, so that the child process does not load asyncio
 
-    request: bytes = msgpack.packb([rule.what, rule.target, rule.timeout])
+    request: bytes = msgpack.packb([rule.what, rule.target, rule.timeout, *dataclasses.astuple(route)])
     seconds = rule.timeout + PROCESS_OVERHEAD_SECONDS
     try:
         answer = msgpack.unpackb(await child_process.run("sidecar.notify.send", request, seconds))
     except child_process.ChildError as error:
-        return Outcome(f"{rule.what} {rule.target}: {error}")
+        return Outcome(f"{_describe(rule.what, rule.target, route)}: {error}")
     return Outcome(*answer)
 
 
@@ -299,40 +302,50 @@ def _is_only_process(proc: str) -> bool:
 # -- an HTTP request, in a process of its own -------------------------------------------------------------------------
 
 
-def _request(method: str, url: str, seconds: float) -> Outcome:
+def _request(method: str, url: str, seconds: float, route: Route = LOOPBACK) -> Outcome:
     import http.client
 
+    from sidecar.notify import _http
+
     hosts, port, path = parse_loopback_url(url)
-    refused = ""
+    if route.address:
+        hosts = (route.address,)
+    request = _describe(method, url, route)
+    was_refused = False
     for host in hosts:
-        connection = http.client.HTTPConnection(host, port, timeout=seconds)
         try:
-            connection.request(method, path, headers={"Host": f"localhost:{port}", "User-Agent": "safe-sidecar"})
-            response = connection.getresponse()
-            with contextlib.suppress(OSError, http.client.HTTPException):  # the body does not matter
-                response.read(MAX_RESPONSE_BYTES)
+            response = _http.exchange(method, host, port, path, route, seconds, MAX_RESPONSE_BYTES)
         except ConnectionRefusedError:
-            refused = f"{method} {url}{NotifyWords.REFUSED}"
+            was_refused = True
             continue
         except (OSError, http.client.HTTPException) as error:
             # 127.0.0.1 refused the connection and IPv6 is disabled, so report the refusal.
-            if refused and getattr(error, "errno", None) in NO_IPV6_ERRNOS:
+            if was_refused and getattr(error, "errno", None) in NO_IPV6_ERRNOS:
                 break
             cause = "timed out" if isinstance(error, TimeoutError) else getattr(error, "strerror", None)
-            return Outcome(f"{method} {url}: {cause or type(error).__name__}")
-        finally:
-            connection.close()
+            return Outcome(f"{request}: {cause or type(error).__name__}")
         if not 200 <= response.status < 300:
-            return Outcome(f"{method} {url}{NotifyWords.ANSWERED}{response.status}")
+            return Outcome(f"{request}{NotifyWords.ANSWERED}{response.status}")
         recheck = response.getheader(_RECHECK_HEADER, "").strip()
         return Outcome("", min(int(recheck), _MAX_RECHECK_SECONDS) if re.fullmatch("[0-9]{1,9}", recheck) else 0)
-    return Outcome(refused)
+    elsewhere = _http.other_addresses(hosts, port)
+    if elsewhere:
+        request += f" (the application listens only on {first_few(elsewhere)})"
+    return Outcome(request + NotifyWords.REFUSED)  # store nodes recognize a refusal by the end of the text
+
+
+def _describe(method: str, url: str, route: Route) -> str:
+    """Name a request as its annotation does. Without the pod's address, the errors of all pods read the same."""
+    if not route.address:
+        return f"{method} {url}"
+    _, port, path = parse_loopback_url(url)
+    return f"{method} :{port}{path}"
 
 
 def main() -> None:
     """Send the HTTP request that stdin describes, and write the result to stdout."""
-    method, url, seconds = msgpack.unpackb(sys.stdin.buffer.read())
-    sys.stdout.buffer.write(msgpack.packb(_request(method, url, seconds)))
+    method, url, seconds, *route = msgpack.unpackb(sys.stdin.buffer.read(), use_list=False)
+    sys.stdout.buffer.write(msgpack.packb(_request(method, url, seconds, Route(*route))))
     sys.stdout.buffer.flush()
 
 

@@ -5,10 +5,10 @@ A sidecar runs in its users' pods, so each invalid setting raises a SettingsErro
 
 import socket
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from sidecar.settings import duration, notify_rule, render_rules, replacement
+from sidecar.settings import _route, duration, notify_rule, render_rules, replacement
 from sidecar.settings.notify_rule import NotifyRule, VerifyRule
 from sidecar.settings.render_rules import RenderRule
 from sidecar.settings.replacement import Replacement
@@ -79,6 +79,7 @@ class Settings:
     """From SAFE_REPLACE_RESTRICTED: the containers whose replaced variables get `file_mode` and `file_group`."""
     holds: bool = False
     """Whether `verify` has `hold=yes`. The webhook passes that as SAFE_HOLD, which an older sidecar ignores."""
+    verify_route: _route.Route = _route.LOOPBACK
 
     @property
     def visible_directory(self) -> str:
@@ -198,11 +199,21 @@ def _parse_notify(text: str) -> NotifyRule | None:
         raise VariableError("SAFE_NOTIFY", f": {error}") from None
 
 
-def _parse_verify(text: str) -> VerifyRule | None:
+def _parse_verify(text: str, holds: bool = False) -> VerifyRule | None:
     try:
-        return notify_rule.parse_verify(text)
+        return notify_rule.parse_verify(text, holds)
     except ValueError as error:
         raise VariableError("SAFE_VERIFY", f": {error}") from None
+
+
+def _read_route(env: Mapping[str, str]) -> _route.Route:
+    """Return the route of the check, with the headers of SAFE_VERIFY, which must have been validated."""
+    try:
+        route = _route.parse(env.get(_route.VARIABLE, ""), env.get(_route.ADDRESS_VARIABLE, ""))
+    except ValueError as error:
+        raise VariableError(_route.VARIABLE, f": {error}") from None
+    _, headers = _route.split_headers(env.get("SAFE_VERIFY", "").split())
+    return replace(route, headers=route.headers + headers)
 
 
 def _read_flag(env: Mapping[str, str], key: str) -> bool:
@@ -260,6 +271,7 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         raise VariableError("SAFE_ALLOW_DISK", f" must be unset or exactly {ALLOW_DISK}")
     rules = _parse_render_rules(env.get("SAFE_RENDER", ""), env.get("SAFE_ENV", ""))
     replaced, rules = _parse_replacement(env.get(replacement.VARIABLE, ""), rules)
+    holds = _read_hold(env)
     return Settings(
         mode=mode,
         target=target,
@@ -273,7 +285,7 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         file_group=_parse_file_group(env.get("SAFE_FILE_GROUP", "")),
         render=rules,
         notify=_parse_notify(env.get("SAFE_NOTIFY", "")),
-        verify=_parse_verify(env.get("SAFE_VERIFY", "")),
+        verify=_parse_verify(env.get("SAFE_VERIFY", ""), holds),
         allow_disk=allow == ALLOW_DISK,
         max_staleness=_read_seconds(env, "SAFE_MAX_STALENESS", 0.0, 0.0),
         optional_files=_split_list(env.get("SAFE_OPTIONAL_FILES", "")),
@@ -281,5 +293,6 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         followed=_read_flag(env, "SAFE_SIDECAR_FOLLOWS"),
         replaced=replaced,
         restricted_containers=_split_list(env.get(replacement.RESTRICTED_VARIABLE, "")),
-        holds=_read_hold(env),
+        holds=holds,
+        verify_route=_read_route(env),
     )

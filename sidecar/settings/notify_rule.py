@@ -4,7 +4,7 @@
                  optionally followed by: debounce=0.5 spread=0 timeout=5 retries=N first=no
                  restart               for an application that reads its files once; only debounce may follow
     SAFE_VERIFY  http GET http://127.0.0.1:8080/healthz
-                 optionally followed by: within=30 delay=1 timeout=5 hold=no
+                 optionally followed by: within=30 delay=1 timeout=5 hold=no header=NAME:VALUE
 
 An invalid value is never repaired. It raises a ValueError of one line, which quotes only that value.
 
@@ -17,7 +17,7 @@ import socket
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
-from sidecar.settings import duration
+from sidecar.settings import _route, duration
 from sidecar.wire import _sentences
 
 SIGNALS: Final = ("HUP", "INT", "QUIT", "TERM", "USR1", "USR2", "WINCH", "ALRM")
@@ -167,6 +167,8 @@ _VERIFY_RANGES_SECONDS: Final[Mapping[str, tuple[float, float]]] = {
     "timeout": (0.1, 60.0),
 }
 """The lowest and highest value of each SAFE_VERIFY option."""
+HOLD_TIMEOUT_SECONDS: Final = 15.0
+"""The default `timeout` in a pod that holds. Its check calls a provider, and no request waits for the answer."""
 
 
 class VerifyRule(NamedTuple):
@@ -186,19 +188,21 @@ class VerifyRule(NamedTuple):
     """Seconds allowed for one request."""
 
 
-def parse_verify(text: str) -> VerifyRule | None:
-    """Parse SAFE_VERIFY. Return None if it is empty or "none". Raises ValueError."""
+def parse_verify(text: str, holds: bool = False) -> VerifyRule | None:
+    """Parse SAFE_VERIFY. Return None if it is empty or "none". `holds` is whether the pod does. Raises ValueError."""
     words = text.split()
     if not words or words == ["none"]:
         return None
     if len(words) < 3 or words[0] != "http":
-        raise ValueError("must be 'http METHOD http://127.0.0.1:PORT/PATH'")
+        raise ValueError("must be 'http METHOD http://127.0.0.1:PORT/PATH' or, in the annotation, ':PORT/PATH'")
     kind = words[0]
     what = words[1].upper()
     target = words[2]
     check_request(what, target)
-    options = parse_options(words[3:], _parse_verify_option)
+    options = _parse_verify_options(words[3:])
     options.pop("hold", None)  # see asks_for_hold()
+    if holds:
+        options.setdefault("timeout", HOLD_TIMEOUT_SECONDS)
     rule = VerifyRule(kind, what, target, **options)
     if rule.delay >= rule.within:
         raise ValueError(
@@ -211,7 +215,13 @@ def asks_for_hold(text: str) -> bool:
     """Return whether a verify rule has `hold=yes`. Raises ValueError."""
     if parse_verify(text) is None:
         return False
-    return bool(parse_options(text.split()[3:], _parse_verify_option).get("hold"))
+    return bool(_parse_verify_options(text.split()[3:]).get("hold"))
+
+
+def _parse_verify_options(words: list[str]) -> dict[str, Any]:
+    """Parse the options of SAFE_VERIFY. Headers are only validated, because they belong to the route."""
+    others, _ = _route.split_headers(words)
+    return parse_options(others, _parse_verify_option)
 
 
 def _parse_verify_option(word: str) -> tuple[str, float]:
@@ -222,7 +232,8 @@ def _parse_verify_option(word: str) -> tuple[str, float]:
             raise ValueError("hold must be yes or no")
         return key, value == "yes"
     if key not in _VERIFY_RANGES_SECONDS:
-        raise ValueError(f"{word[:40]!r} is not within=SECONDS, delay=SECONDS, timeout=SECONDS or hold=yes")
+        known = "within=SECONDS, delay=SECONDS, timeout=SECONDS, header=NAME:VALUE or hold=yes"
+        raise ValueError(f"{word[:40]!r} is not {known}")
     return key, seconds(key, value, *_VERIFY_RANGES_SECONDS[key])
 
 

@@ -10,12 +10,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from node.model._pod import decode
+from node.model._short_verify import asks_for_hold
 from node.model.evidence import JOB_KINDS
-from sidecar.settings.notify_rule import asks_for_hold
 from statefulset.injector import pods, restart
 from statefulset.injector.annotations import PREFIX, Options
 
-_OPTION: Final = f"{PREFIX}verify: hold=yes"
+_OPTION: Final = f"{PREFIX}verify: the hold"
+_RELOAD_REMEDY: Final = f"set {restart.NOTIFY}: restart, or add hold=no to the check"
 _PERIOD_SECONDS: Final = 10
 """Kubernetes' default. A longer period costs less, but a kubelet up to 1.34 that restarts takes a pod for unready until
 its next probe."""
@@ -65,16 +67,12 @@ def warnings(pod: pods.Pod, options: Options) -> Iterator[str]:
     elif kind in JOB_KINDS:
         yield f"{_OPTION} only keeps a pod out of its Services; a Job does its work whether or not it is Ready"
     elif not restart.wants_restart(pod["metadata"].get("annotations")):
-        yield f"{_OPTION} holds only pods that start, and running pods serve a new value; set {restart.NOTIFY}: restart"
+        yield f"{_OPTION} applies only to pods that start, and running pods serve a new value; {_RELOAD_REMEDY}"
 
 
-def workload_warnings(kind: str, spec: Mapping[str, Any], annotations: Mapping[str, str]) -> Iterator[str]:
+def workload_warnings(kind: str, spec: Mapping[str, Any], pod: pods.Pod) -> Iterator[str]:
     """Yield why no other pod would serve while the first pod of a workload with `hold=yes` is held."""
-    try:
-        holds = asks_for_hold(annotations.get(f"{PREFIX}verify", ""))
-    except ValueError:
-        return  # the pod's own review reports that
-    if not holds or spec.get("replicas", 1) != 1:
+    if spec.get("replicas", 1) != 1 or not asks_for_hold(decode(pod)):
         return
     if kind == "StatefulSet":
         yield f"{_OPTION} leaves no pod to serve while the only replica is held; run two replicas"

@@ -17,7 +17,7 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple
 
 from sidecar.wire import _sentences, names
-from statefulset.injector import backups, gate, merge, needs, pods, restored, vault, workloads
+from statefulset.injector import _verify, backups, gate, merge, needs, pods, restored, vault, workloads
 from statefulset.injector.annotations import SKIPPED, STATUS, Options, PodDenied, asks_for_injection
 from statefulset.injector.checks import warnings
 from statefulset.injector.patch import InjectorSettings, Operation, patch, set_metadata
@@ -219,6 +219,7 @@ def _patch_and_warnings(
         operations += set_metadata(pod, "annotations", {vault.STATUS: "injected"})
     missing_files = [*replacement_warnings, *merge_warnings, *template_warnings]
     others = [*warnings(rewritten, options, original=pod), *backups.warnings(rewritten), *vault_warnings]
+    others += _verify.image_warnings(options, injector.image)
     return Injection(operations, [*missing_files, *others], options)
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from sidecar.settings import replacement
+from sidecar.settings import _route, replacement
 from sidecar.settings.environment import PLAIN_VIEW, SettingsError, VariableError, load
 from sidecar.settings.render_rules import MAX_VARIABLE_BYTES
 from statefulset.injector import _hold, entrypoint, pod_files, pods, restart, signals, variables, vault
@@ -125,6 +125,8 @@ def _check_sizes(environment: Mapping[str, str]) -> None:
                 f"program with one that exceeds {MAX_VARIABLE_BYTES} bytes; shorten it, or read templates from "
                 "configmap/NAME:KEY"
             )
+    if len(f"{_route.VARIABLE}={environment.get(_route.VARIABLE, '')}\0") > MAX_VARIABLE_BYTES:
+        raise PodDenied(f"annotation {PREFIX}verify: its headers exceed {MAX_VARIABLE_BYTES} bytes; shorten them")
     if len(f"{replacement.VARIABLE}={environment.get(replacement.VARIABLE, '')}\0") > MAX_VARIABLE_BYTES:
         raise PodDenied(TOO_MANY_REFERENCES)
 

@@ -21,7 +21,7 @@ from typing import Final
 from sidecar.settings import render_rules
 from sidecar.settings.render_rules import MAX_RULES, RenderRule
 from sidecar.wire import names
-from statefulset.injector import pods, vault
+from statefulset.injector import _verify, pods, vault
 from statefulset.injector.annotations import (
     DEFAULT_PATH,
     DEFAULT_REQUESTS,
@@ -46,6 +46,14 @@ def merge_options(
     pod: Pod, annotations: Mapping[str, str], translated: Mapping[str, str], namespace: str
 ) -> tuple[Options, list[str]]:
     """Return the pod's options and warnings. `translated` is the result of `vault.translate`. Raises PodDenied."""
+    check = _verify.translate(pod, annotations)
+    options, warnings = _merge(pod, check.annotations, translated, namespace)
+    return replace(options, environment={**options.environment, **check.environment}), [*warnings, *check.warnings]
+
+
+def _merge(
+    pod: Pod, annotations: Mapping[str, str], translated: Mapping[str, str], namespace: str
+) -> tuple[Options, list[str]]:
     if not translated:
         return read_options(annotations, namespace), []
     options = _read_combined(annotations, translated, namespace)

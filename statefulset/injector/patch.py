@@ -28,7 +28,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from sidecar.settings import replacement
+from sidecar.settings import _route, replacement
 from sidecar.settings.environment import PLAIN_VIEW
 from statefulset.injector import _hold, checks, gate, mesh, pod_files, pods, security_context, variables
 from statefulset.injector.annotations import PREFIX, STATUS, Options, PodDenied
@@ -135,13 +135,16 @@ def _base_container(pod: Pod, options: Options, injector: InjectorSettings) -> O
     if access.denials and pods.sidecar(pod) is None:
         raise PodDenied(access.denials[0])
     settings = _environment(options, injector) | access.settings
+    pod_fields = {"SAFE_POD": "metadata.name"}
+    if _route.VARIABLE in settings:
+        pod_fields[_route.ADDRESS_VARIABLE] = "status.podIP"
     return {
         "image": injector.image,
         "imagePullPolicy": injector.pull_policy,
         "command": ["safe-sidecar"],
         "env": [
             *({"name": name, "value": pods.escape(value)} for name, value in settings.items()),
-            {"name": "SAFE_POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+            *({"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}} for name, path in pod_fields.items()),
             *access.variables,
         ],
         "resources": resources.fit(pod, options).container,

@@ -58,7 +58,7 @@ def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
     if inject == "true" and kind in restart.WORKLOADS:
         replaced = _replaced_secrets(pod["spec"], annotations)
         yield from tools.restarter_warnings(workload["metadata"].get("annotations") or {}, pod, replaced)
-        yield from _hold.workload_warnings(kind, workload["spec"], annotations)
+        yield from _hold.workload_warnings(kind, workload["spec"], pod)
 
 
 def _mistyped_inject(pod: Pod) -> Iterator[str]:

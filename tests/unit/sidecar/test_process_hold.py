@@ -124,3 +124,12 @@ async def test_later_version_of_the_same_value_releases_the_pod(rig, node, start
     await wait_until(lambda: not report(node).held)
     assert is_ready(rig.mount)
     assert not report(node).verified
+
+
+async def test_check_that_ends_the_hold_is_not_repeated(rig, node, start, application, wait_until):
+    application.status = 200
+    application.listen()
+    await start()
+    await wait_until(lambda: report(node).verified and report(node).told == node.index)
+    assert application.requests == 1
+    assert not report(node).unwell

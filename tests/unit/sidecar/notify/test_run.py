@@ -34,7 +34,7 @@ def rig(monkeypatch, answers, verify=None, recheck=0, **options):
         calls.append(rule)
         return answers.pop(0) if answers else ""
 
-    async def probe(rule):
+    async def probe(rule, route):
         return Outcome(await send(rule, ""), recheck)
 
     monkeypatch.setattr(module, "send", send)

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import contextlib
 import http.server
 import socket
+import ssl
 import threading
 from http import HTTPStatus
 
 import pytest
+import trustme
 
 from sidecar.notify.send import Outcome, http_request, probe
+from sidecar.settings._route import Route
 from sidecar.settings.notify_rule import VerifyRule
-from sidecar.wire.reasons import is_rejection
+from sidecar.wire.reasons import is_absence, is_rejection
 
 from ....waiting import with_growing_timeout
+
+POD_ADDRESS = "127.0.0.9"
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -80,3 +86,59 @@ def test_missing_response_returns_a_readable_error():
 async def test_healthy_response_can_ask_for_another_check(server, header, seconds):
     url = f"http://127.0.0.1:{server.server_address[1]}/recheck/{header}/204"
     assert await probe(VerifyRule("http", "POST", url, timeout=30)) == Outcome("", seconds)
+
+
+@contextlib.contextmanager
+def serving(host, context=None):
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    made = type("Server", (http.server.ThreadingHTTPServer,), {"address_family": family})((host, 0), Handler)
+    made.asked = []
+    if context is not None:
+        made.socket = context.wrap_socket(made.socket, server_side=True)
+    thread = threading.Thread(target=made.serve_forever, args=(0.01,))
+    thread.start()
+    with made:
+        try:
+            yield made
+        finally:
+            made.shutdown()
+            thread.join()
+
+
+def rule_for(server, status=200):
+    return VerifyRule("http", "GET", f"http://127.0.0.1:{server.server_port}/{status}", timeout=30)
+
+
+async def test_server_on_the_pods_address_is_reached_only_by_that_route():
+    with serving(POD_ADDRESS) as server:
+        rule = rule_for(server)
+        refusal = (await probe(rule)).error
+        assert f"listens only on {POD_ADDRESS}" in refusal and is_absence(refusal)
+        assert await probe(rule, Route(POD_ADDRESS)) == Outcome("")
+        assert server.asked == [("GET", "/200", f"{POD_ADDRESS}:{server.server_port}", None)]
+
+
+async def test_refusal_at_the_pods_address_names_loopback(server):
+    refusal = (await probe(rule_for(server), Route(POD_ADDRESS))).error
+    assert refusal == f"GET :{server.server_port}/200 (the application listens only on 127.0.0.1): connection refused"
+
+
+async def test_ipv6_address_is_in_brackets():
+    with contextlib.ExitStack() as closing:
+        try:
+            server = closing.enter_context(serving("::1"))
+        except OSError:
+            pytest.skip("this host has no IPv6")
+        assert "listens only on ::1" in (await probe(rule_for(server))).error
+        assert await probe(rule_for(server), Route("::1")) == Outcome("")
+        assert server.asked[0][2] == f"[::1]:{server.server_port}"
+
+
+async def test_https_with_any_certificate_and_the_given_host():
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    trustme.CA().issue_cert("elsewhere.example").configure_cert(context)
+    route = Route(POD_ADDRESS, is_https=True, headers=(("host", "shop.example"), ("X-Name", "日本")))
+    with serving(POD_ADDRESS, context) as server:
+        assert await probe(rule_for(server), route) == Outcome("")
+        assert (await probe(rule_for(server, 302), route)).error.endswith("the answer was 302")
+        assert [host for _, _, host, _ in server.asked] == ["shop.example"] * 2

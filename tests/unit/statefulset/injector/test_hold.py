@@ -80,4 +80,4 @@ def test_pods_that_a_hold_does_not_stop_are_warned():
     assert "running pods serve" in warnings_of("Deployment", with_rule(notify="none"))
     copy = injected(with_rule(""))
     copy["metadata"]["annotations"]["raftsafe.io/verify"] += " hold=yes"
-    assert "hold=yes is not applied" in " ".join(ask(copy)["warnings"])
+    assert "the hold is not applied" in " ".join(ask(copy)["warnings"])
