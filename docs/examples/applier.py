@@ -1,4 +1,4 @@
-"""An applier in its shortest form, for one user of one Redis server. The contract is in ../reference/appliers.md.
+"""An applier in its shortest form, for one user of one Redis server. The contract is in ../reference/own-applier.md.
 
 Copy it for a system that `safe-applier` does not know. For Redis itself, use `safe-applier`, which checks much more.
 """

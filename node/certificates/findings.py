@@ -2,6 +2,14 @@
 
 A writer may lack the permission to read the secret. So messages name only fields and dates, and never a DNS name, a
 JSON member, or a position in a value.
+
+These findings undo a canary: `key_mismatch`, unless the pair was only guessed; `pem_truncated`, unless the pair still
+loads and no intermediate certificate or key is lost; and `chain_order`, for `tls.crt` or if the order was right before.
+If the previous pair was usable, so do `not_loadable`, `pair_incomplete`, a certificate that is expired or becomes valid
+over 10 s later, and `dns_names_lost` if no name is left. A wildcard covers a name. `json_invalid` never does.
+
+A patch that joins a canary and makes a field unusable undoes the whole canary. If there was no earlier value, the
+secret counts as deleted until the next write.
 """
 
 from __future__ import annotations

@@ -13,6 +13,9 @@ Only the history shows which withdrawals a pod has missed, and it records no rev
 reconnects after a new grant or a renewal keeps its version until it has written the current one. A pod that cannot get
 or write the current version loses the whole secret if a removed field was added again, or if its own version never
 passed a canary and the settled one before it was deleted or has left the history.
+
+A pod that cannot take a new version, as with a full volume, still loses a field that the version removes. It loses the
+whole secret if it cannot keep the other fields alone, or if its version is no longer in the history.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ open-ended repeats, because with them it would be hard to say how likely each va
 
 A parsed pattern is a sequence of *parts*: for each position in the value, a string of the characters that it is drawn
 from.
+
+A value has at most 4,096 characters, and a secret at most 16 generated fields. Anchors, groups, `|`, `+`, `*` and `?`
+are copied into the value.
 """
 
 from __future__ import annotations

@@ -3,6 +3,11 @@
 The applier confirms a version when all its pods have passed their `verify` check with it.
 
 `verify` should itself apply the values, because a pod that has missed a version is verified, but not notified.
+
+If a repeated check of an applier fails, `safe doctor` fails and RaftsafeApplierFailing fires, but `safe rollout status`
+only warns. An applier without pods is reported only by doctor, unless a change waits for it.
+`safe backup restore --replace` also restores or removes a secret's applier. The store sometimes writes the last
+released values again, as a new version for the applier.
 """
 
 from __future__ import annotations

@@ -9,6 +9,14 @@ progress (rules.py).
 
 A put's purpose is "step" for a step of a rotation, and "join" for an edit of the version on trial. It is "continue" if
 the version on trial is put again after the settled version got the same edit.
+
+A write with a canary that repeats a value does this. If all pods have the value, no canary starts (`nothing_to_try`).
+If it is the value from before a running canary, that canary ends, unless the secret has an applier. If an undo has
+restored it, the status stops failing for that undo, and an apply creates a version too. If it was undone, it is tried
+again. If it is on trial, its canary continues, unless the write has other settings, as with `--expires 90d`.
+
+However often a value is repeated, the history keeps the last different one, unless a quota has room for only one older
+version.
 """
 
 from __future__ import annotations

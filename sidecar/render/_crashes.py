@@ -8,6 +8,9 @@ One kill can have any cause, so the template is tried again, in a process of its
 *suspended*: it fails without an attempt. After the third, so is every template with a marker, because the pod may have
 no memory for any. A suspension ends by itself, since the application may have caused the kills. Its time counts from
 the newest marker, so it also ends for an init container that keeps exiting at its deadline.
+
+The first suspension lasts about a minute, and each further kill lengthens it, up to six hours. A change to one of the
+template's secrets ends it within about 15 minutes.
 """
 
 from __future__ import annotations

@@ -11,6 +11,10 @@ warning. A foreign secret (see foreign.py) never makes a file fail.
 
 If a rendered file takes a secret's own path, the secret's files move to the directory RAW. The plain view still shows
 them.
+
+A pod can have 32 rendered files of up to 1 MiB each. A path can have up to four components, and the annotation can be
+128 KiB long. A file that takes a secret's own path must be rendered from that secret, or the secret's rollout never
+completes.
 """
 
 from __future__ import annotations

@@ -12,6 +12,9 @@ stdin, and writes the result of render_all() to stdout.
 A secret is *removed* if the pod had it, and the store no longer delivers it. A file that needs one is *dropped*: it is
 deleted instead of keeping its old content. `printable` and `Binary` (values.py) wrap values so that Python's own
 notation, such as `b'...'`, never reaches a file.
+
+Rendering may use 4 s of CPU time, and up to 60 s on a busy CPU. Until it ends, none of the pod's files is updated. The
+webhook checks the templates that are in the annotation itself, up to 32 KiB per pod.
 """
 
 from __future__ import annotations

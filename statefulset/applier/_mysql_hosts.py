@@ -2,6 +2,9 @@
 
 The marker has an account for each host. Its verifier spells the `Standing` of that host, which would otherwise be
 unknown once the secret no longer has the original password.
+
+To add a host after the takeover, an administrator creates an account for the original user at that host, with the
+secret's current password.
 """
 
 from __future__ import annotations

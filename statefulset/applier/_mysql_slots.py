@@ -2,6 +2,9 @@
 
 An account has a *primary* password, and may have a *secondary* one. Each step is one atomic statement that ends no
 wanted password, so the applier can be killed between any two.
+
+If a user has ended the wait for a free slot, with `--force` or by removing the applier, the store retires the oldest
+password early, once the secret has an applier and no canary. `safe rotate --now` never has to wait.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Redis. A user can have several passwords, so its name and its permissions stay. Users are not replicated."""
+"""Redis. A user can have several passwords, so its name and its permissions stay. Users are not replicated.
+
+Without an `aclfile`, users are saved with CONFIG REWRITE. If an argument or an included file defines one of them too,
+Redis fails to start with `Duplicate user found`. The definition must then stay only in the configuration file.
+"""
 
 from __future__ import annotations
 

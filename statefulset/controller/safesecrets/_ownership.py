@@ -2,6 +2,9 @@
 
 A SafeSecret *manages* its secret once the store has accepted one of its specs, and that has passed its canary. Until
 then, the secret may be somebody else's, and removing the SafeSecret must leave it alone.
+
+If a SafeSecret recreates a deleted secret, the store generates new values. The old ones come back if the spec is
+unchanged and the deletion is more than 15 minutes old, as after a restore of etcd.
 """
 
 from __future__ import annotations

@@ -7,6 +7,9 @@ becomes false if the applier refuses what a new spec wrote. A rotation never mak
 
 A refusal means that `verify` has failed for its whole `within` time. Ready then stays false until a version is released
 or the spec changes.
+
+The reason is `NotWaiting` while no version waits, and `InProgress` for the first 30 seconds of a wait. After that, it
+names the cause, such as `Absent`, or is `Late` if the cause is unknown.
 """
 
 from __future__ import annotations

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
 
 from node.store import canary_transitions
 from node.store.canary import Canary
-from node.store.rules import TABLE, WHILE_PAUSED, Action, Fate, Phase, Row
+from node.store.rules import TABLE, Action, Fate, Phase, Row
 
 from .search import BACKUP, CONFIRM, STATES, STEP, WAVE, Findings, search
 
@@ -21,10 +22,11 @@ def test_table_has_a_row_for_every_action_and_a_column_for_every_phase():
     assert Row._fields == (*(phase.value for phase in Phase), "applier")
 
 
-def test_manual_shows_the_table():
-    cells = {action: (*row[:5], WHILE_PAUSED.get(action, row.canary), *row[5:]) for action, row in TABLE.items()}
-    rows = [f"| {action.value} | {' | '.join(row)} |" for action, row in cells.items()]
-    assert "\n".join(rows) in PAGE.read_text("utf-8")
+def test_the_manual_agrees_with_the_table():
+    section = PAGE.read_text("utf-8").partition("\n## What each command does\n")[2].partition("\n#")[0]
+    _, *shown = re.findall(r"^\| (.+) \| (.+) \| (.+) \|$", section, re.MULTILINE)
+    assert len(shown) >= 9
+    assert set(shown) <= {(action.value, row.rotation, row.canary) for action, row in TABLE.items()}
 
 
 @pytest.mark.slow

@@ -1,7 +1,7 @@
 """Clusters whose applications share a database. The API servers, store nodes, sidecars and reconciler are real.
 
 A thread of each cluster stands in for the kubelet and the Deployment controller, and runs the SafeSecret reconciler.
-The database is a set of passwords, and its appliers follow the contract of docs/reference/appliers.md.
+The database is a set of passwords, and its appliers follow the contract of docs/reference/own-applier.md.
 """
 
 from __future__ import annotations
