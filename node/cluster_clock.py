@@ -3,6 +3,8 @@
 Tokens, validity windows, certificates and every timestamp that a node writes use this time, so a node on a host with a
 wrong clock behaves like the others. Each clock is stored as an *offset*: its wall time minus this host's monotonic
 time, in milliseconds. A jump of the host's clock is therefore detected by the first reading after it.
+
+TLS always uses the host's clock, so a node that is more than 16 hours off may be unable to connect to the others.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The log alone must show who did what, and when. No line contains a value or a token. Refused callers cannot fill the
 disk: their first refusals get lines, and the rest are counted (quota.py). A reader that has stopped reading does not
 stop the store (sink.py), and a removed line can be detected (chain.py).
+
+A node that falls more than 20,000 entries behind does not write the line with `late: true`. The Raft log still records
+each change and its author.
 """
 
 from __future__ import annotations

@@ -8,4 +8,19 @@ Comparisons of values and MACs take constant time, and tokens are looked up by h
 
 To *wrap* a key is to encrypt it with another, usually the root key. `aad` is additional authenticated data: it is not
 encrypted, but decryption fails unless it is the same as for encryption.
+
+    root key (32 bytes, the same on every node)
+      |- ID                    4 bytes that identify the key without revealing it
+      |- audit key             authenticates the audit log; stays that of the first root key
+      |- request key           derives the IDs of repeated requests
+      `- wrapping key
+           |- file key         one per log segment and snapshot, in the file's header
+           |    `- record n    nonce = n
+           |- backup key       one per backup, also encrypted to the recovery key
+           `- data key         one per generation, in the replicated state
+                `- write key   one per write, derived from its random 128-bit ID
+                     `- value  random nonce
+    sealing key (X25519)       decrypts values from `safe seal`
+    peer CA                    signs certificates between store nodes
+    server CA                  signs certificates that sidecars and users verify
 """

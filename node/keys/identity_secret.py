@@ -1,6 +1,9 @@
 """Reads and writes the Secret that holds the store's identity, and the ConfigMap that records its root key's ID.
 
 The Secret holds either the identity's files in plaintext, or one file that a KMS protects (kms.json).
+
+With a KMS, a saved copy of the Secret is encrypted with the KMS key of its time. To use it, an operator puts its data
+into `raftsafe-identity` while that key is still enabled.
 """
 
 from __future__ import annotations

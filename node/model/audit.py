@@ -2,6 +2,9 @@
 
 Logs outlive releases, so fields are optional, and none may change its name or meaning.
 docs/reference/audit.md lists them.
+
+With `safe install --require-pod-tokens`, every delivery names a pod. But whoever may create a service account's tokens
+can request one that names another's pod. Only the client's address then shows that the pod was not the reader.
 """
 
 from __future__ import annotations

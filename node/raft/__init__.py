@@ -46,4 +46,6 @@ The modules share these terms:
   ordinary writes may still use without it (room.py).
 - The scrub re-reads the files to find damage (scrub.py). Files that are damaged at startup are set aside: they are
   renamed, and the node joins as a new member. An erasure round removes purged data from the disk (erasure.py).
+
+A node whose volume was replaced with an older copy of itself is treated as one that has fallen behind.
 """

@@ -9,6 +9,9 @@ A round also frees space on the volume: it leaves one snapshot and an empty log.
 
 `machine.erased` is the log index of the last command that erased data. An LSN is the sequence number of a disk
 operation.
+
+In a large store, a round can start up to ten minutes late. The leader also waits up to four minutes for a member that
+is catching up. A node that is down or partitioned starts after it rejoins.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ reads. A restarted container would get the same files, and lose the webhook's ce
 
 Such a replica still admits pods, but cannot read their namespace's policies or check a disruption. So it is ready only
 while no other replica works fully. It cannot learn that from the API server, so it asks through the webhook's Service.
+
+While its token or CA is refused, safe-control still injects sidecars, but does not fit them to LimitRanges and
+ResourceQuotas. It also does not apply SafeSecrets, restart workloads or replace members.
 """
 
 from __future__ import annotations

@@ -12,6 +12,16 @@ https://kubernetes.io/docs/concepts/architecture/garbage-collection/
 
 In a configuration, safe-control owns `caBundle`, the annotation `raftsafe.io/store` and an owner reference. Argo CD
 does not delete an object that has an owner.
+
+Whoever controls safe-control can deny what its webhooks receive, replace the CA that new pods trust, and read pod specs
+in every namespace. A finalizer on the ConfigMap `raftsafe-ca` can keep a namespace from being deleted, and an owner
+reference can make Kubernetes collect the webhook configurations. The safe-control of any store can redirect the
+validating configuration `raftsafe` to itself. One that was installed from the manifests of 0.6.0 or earlier can also
+manage keys, the KMS, quotas and recovery in every store. The Event of a denied restart quotes the denial, whose text
+any webhook can choose.
+
+safe-control does not revert an edit if Helm, server-side apply or another controller manages the configuration. It may
+not widen a webhook, so it cannot restore an overlay that matches more requests than raftsafe's own manifest.
 """
 
 from __future__ import annotations

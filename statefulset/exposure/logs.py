@@ -3,6 +3,9 @@
 A log can have any size, and be in UTF-8 or UTF-16. These sources are understood: text from kubectl logs,
 SAFE_AUDIT_FILE, containerd, CRI-O and logcli; and JSON lines, arrays or API responses from Docker, Fluent Bit, Vector,
 Loki, Elasticsearch, Splunk, Datadog, CloudWatch, Cloud Logging and Azure Monitor.
+
+A CSV file must have each whole audit line in one column. For `safe audit verify`, the lines of a text log must be in
+order, or exactly reversed.
 """
 
 from __future__ import annotations

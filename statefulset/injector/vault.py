@@ -14,6 +14,9 @@ In a pod with `raftsafe.io/render`, a Vault file is skipped if it would replace 
 
 If `agent-inject` is true but not spelled "true", the regular files stay in /run/secrets/raftsafe unless
 `raftsafe.io/path` is set, and Vault's annotations never restrict the pod's secrets or keep it from starting.
+
+If a pod has both sets of annotations, all files are in /vault/secrets, and in a conflict the raftsafe annotation wins,
+with a warning. A pod that sets `raftsafe.io/render` does not wait for the Vault-style files.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ checked again, and the replacement is dropped if one no longer holds. The old vo
 voters have committed a fresh write.
 
 The record has the outages, the current replacement, and for each member a *note* that explains its state to operators.
+
+`safe replace` deletes the member's volume even if it could move to another Kubernetes node, unless the old one is
+fenced.
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ key is written to disk.
 
 The Secret is never updated. When the CA's certificate in it nears its end, each replica gets a longer one for the same
 key. Any of those verifies the leaves of all replicas, so it does not matter whose the API server has.
+
+A KMS does not encrypt that Secret, but no store node or sidecar trusts its CA.
 """
 
 from __future__ import annotations

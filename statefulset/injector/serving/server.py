@@ -1,6 +1,10 @@
 """The webhook's HTTPS server: reviews of pods, workloads and disruptions, and two probes. It holds no state.
 
 A slow replica stays in service. One that answers no probe becomes unready after a minute, and is restarted after two.
+
+The webhooks do not authenticate their callers. Anyone who can connect can learn which members are unavailable, and have
+the ConfigMap `raftsafe-ca`, which has only a public certificate, created in a namespace. The review of workloads only
+warns, and does not query the store, so it reveals nothing about secrets.
 """
 
 from __future__ import annotations

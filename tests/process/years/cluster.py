@@ -1,4 +1,8 @@
-"""An installed store with a running pod, and what a user can see of it."""
+"""An installed store with a running pod, and what a user can see of it.
+
+These tests do not cover the loss of the namespace or of all machines, zonal, restored or resized volumes, a change of
+the API server's address, or the expiry of the cluster's own certificates.
+"""
 
 from __future__ import annotations
 
