@@ -107,6 +107,8 @@ class Settings:
     quota: Mapping[Resource, Limit] = dataclasses.field(default_factory=dict)
     log_level: str = "INFO"
     volume_report_file: Path | None = None
+    strict_reveal: bool = False
+    """Whether reading or comparing a value also needs the verb `create`, which no read-only role has."""
 
     def __post_init__(self) -> None:
         """Raise Fatal, naming the variable, if a setting is invalid or contradicts another."""
@@ -301,6 +303,7 @@ def load(env: Mapping[str, str]) -> Settings:
         api_token=api_token,
         review_grace=_seconds(env, "SAFE_REVIEW_GRACE", defaults.review_grace),
         require_pod_tokens=_flag(env, "SAFE_REQUIRE_POD_TOKENS"),
+        strict_reveal=_flag(env, "SAFE_STRICT_REVEAL"),
         admin_socket=_path(env, "SAFE_ADMIN_SOCKET", None),
         admin_rate=admin_rate,
         audit_file=_path(env, "SAFE_AUDIT_FILE", None),

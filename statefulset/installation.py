@@ -52,6 +52,10 @@ REPLACE_AFTER: Final = "15m"
 """By default, a member is replaced after its Kubernetes node has been down this long."""
 REPLACE_AFTER_PATTERN: Final = re.compile(f"off|{duration.POSITIVE}")
 """The valid values for that setting."""
+STRICT_REVEAL: Final = "SAFE_STRICT_REVEAL"
+"""The variable of the store nodes that `--strict-reveal` sets."""
+TAG_BEFORE_STRICT_REVEAL: Final = re.compile(r":v?0\.([0-9]|10)\.[0-9]+(@.*)?$")
+"""Matches the image of a release that ignores that variable."""
 
 ADMIN_AUDIENCE: Final = "raftsafe-admin"
 DELIVERY_AUDIENCE: Final = "raftsafe"

@@ -48,6 +48,7 @@ from statefulset.installation import (
     PRIORITY_CLASS,
     REPLACE_AFTER_PATTERN,
     STORE_LABEL,
+    STRICT_REVEAL,
     WEBHOOK,
     installed_name,
     pod_names,
@@ -143,6 +144,8 @@ class Options:
     """The KMS plugin; see kms_plugin.FIELDS."""
     backup_time_zone: str | None = None
     """The time zone of the backup schedule. None: that of kube-controller-manager."""
+    strict_reveal: bool = False
+    """Reading a value also needs the verb `create`."""
 
     def __post_init__(self) -> None:
         if self.replicas not in REPLICAS:
@@ -441,6 +444,8 @@ def _edit_nodes(spec: MutableDocument, options: Options) -> None:
         pod["containers"][0]["env"].append({"name": "SAFE_QUOTA", "value": options.quota})
     if options.require_pod_tokens:
         pod["containers"][0]["env"].append({"name": "SAFE_REQUIRE_POD_TOKENS", "value": "true"})
+    if options.strict_reveal:
+        pod["containers"][0]["env"].append({"name": STRICT_REVEAL, "value": "true"})
     if options.image is not None:
         for container in _containers_of_image(pod, NODE_IMAGE):
             container["image"] = options.image

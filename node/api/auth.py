@@ -19,12 +19,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from aiohttp import web
+from msgspec.structs import replace
 
 from node.api import context
 from node.api.interfaces import Services
 from node.api.unix_socket import client_process
 from node.errors import Rejected, Retry
-from node.model.routes import CLUSTERS, AnyRoute, Need
+from node.model.routes import CLUSTERS, CREATE_VALUE, GET_VALUE, AnyRoute, Need
 from node.tokens.reviews import Right, User
 from sidecar.wire import names
 
@@ -45,6 +46,16 @@ def right_of(need: Need, secret: str, namespace: str) -> Right:
         namespace, _, name = secret.partition("/")
         return Right(need.verb, need.resource, need.subresource, namespace, name)
     return Right(need.verb, need.resource, need.subresource, namespace if need.scope == "namespace" else "", need.name)
+
+
+def _rights_for(services: Services, need: Need, secret: str, namespace: str) -> list[Right]:
+    """Return the rights that this store demands for a declared permission. Every check resolves its `Need` here, so
+    that nothing which shows or compares a value can miss strict reveal.
+    """
+    right = right_of(need, secret, namespace)
+    if services.settings.strict_reveal and need.subresource == GET_VALUE.subresource:
+        return [right, replace(right, verb=CREATE_VALUE.verb)]
+    return [right]
 
 
 async def authenticate(request: web.BaseRequest, services: Services) -> None:
@@ -116,13 +127,10 @@ async def authorize_route(request: web.BaseRequest, services: Services, route: A
     ctx = context.current()
     secret = context.secret_name(ctx) if "name" in ctx.path_params else ""
     namespace = _query_namespace(request)
-    rights = [right_of(need, secret, namespace) for need in route.needs]
+    rights = [right for need in route.needs for right in _rights_for(services, need, secret, namespace)]
     if not rights:
         return ""
-    for right in rights:
-        if await _decide(right, services.authorizer.may) is not Decision.ALLOW:
-            raise _forbidden_error(right, rights)
-    ctx.authorized = True
+    await _require_all(services, rights)
     return rights[0].namespace
 
 
@@ -131,9 +139,13 @@ async def require(services: Services, need: Need, secret: str = "", namespace: s
 
     Raises Rejected if it is denied, and Retry if it cannot be reviewed now.
     """
-    right = right_of(need, secret, namespace)
-    if await _decide(right, services.authorizer.may) is not Decision.ALLOW:
-        raise _forbidden_error(right, [right])
+    await _require_all(services, _rights_for(services, need, secret, namespace))
+
+
+async def _require_all(services: Services, rights: Sequence[Right]) -> None:
+    for right in rights:
+        if await _decide(right, services.authorizer.may) is not Decision.ALLOW:
+            raise _forbidden_error(right, rights)
     context.current().authorized = True
 
 
@@ -153,9 +165,12 @@ async def has_optional_permission(services: Services, need: Need, namespace: str
     """
     try:
         async with asyncio.timeout(OPTIONAL_REVIEW_TIMEOUT_SECONDS):
-            return await _decide(right_of(need, secret, namespace), services.authorizer.holds) is Decision.ALLOW
+            for right in _rights_for(services, need, secret, namespace):
+                if await _decide(right, services.authorizer.holds) is not Decision.ALLOW:
+                    return False
     except (Retry, TimeoutError):
         return False
+    return True
 
 
 def _query_namespace(request: web.BaseRequest) -> str:
@@ -171,7 +186,10 @@ def _query_namespace(request: web.BaseRequest) -> str:
 
 def _forbidden_error(right: Right, rights: Sequence[Right]) -> Rejected:
     """Return the error for a denied `right`. Its hint names one role for all the `rights` that the request needs."""
-    return Rejected(f"{context.current().subject} may not {right}", code="forbidden", hint=_role_hint(right, rights))
+    hint = _role_hint(right, rights)
+    if any((each.verb, each.subresource) == (CREATE_VALUE.verb, CREATE_VALUE.subresource) for each in rights):
+        hint += "; this store has --strict-reveal, so a role of your own needs get and create on safesecrets/value"
+    return Rejected(f"{context.current().subject} may not {right}", code="forbidden", hint=hint)
 
 
 ROLES: Final = ("viewer", "editor", "revealer")

@@ -56,6 +56,7 @@ async def status(api: AdminApi, call: Call[Nothing, Nothing]) -> Status:
         restart_trouble=services.restart_trouble() or UNSET,
         peer_ca_ends_ms=services.peer_ca_ends_ms() or UNSET,
         token_rejected=services.is_token_rejected() or UNSET,
+        strict_reveal=services.settings.strict_reveal,
     )
 
 

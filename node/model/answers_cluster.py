@@ -114,6 +114,7 @@ class Status(Replica, frozen=True, kw_only=True):
     restart_trouble: Annotated[str, doc("Why a new pod would not get this node's keys.")] | UnsetType = UNSET
     peer_ca_ends_ms: Annotated[Time, doc("When the CA of the connections between nodes ends.")] | UnsetType = UNSET
     token_rejected: Annotated[bool, doc("The API server rejects this node's own token.")] | UnsetType = UNSET
+    strict_reveal: Annotated[bool, doc("Reading a value also needs create on safesecrets/value.")] | UnsetType = UNSET
 
 
 class Sized(Answer, frozen=True, kw_only=True):

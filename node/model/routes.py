@@ -56,6 +56,10 @@ UPDATE: Final = Need("update")
 DELETE: Final = Need("delete")
 GET_VALUE: Final = Need("get", subresource="value")
 """Allows reading a value."""
+CREATE_VALUE: Final = Need("create", subresource="value")
+"""With SAFE_STRICT_REVEAL, it is needed wherever GET_VALUE is, so no route lists it (node/api/auth.py). A read-only
+role with a wildcard has GET_VALUE, but not this.
+"""
 UPDATE_GRANT: Final = Need("update", subresource="grant")
 """Allows changing who gets a secret, also as part of a write. It is checked in the secret's namespace, even if the
 workload is in another.
@@ -185,7 +189,8 @@ VALUE: Final = Route(
     "GET", _PATH + "/value", Nothing, q.ValueQuery, a.Value,
     action="secret.value", operation="revealSecret", needs=(GET, GET_VALUE), reveals=True,
     errors=("not_found", "deleted", *_RETRY),
-    doc="Get the value of a secret.\n\nRequires permission to get safesecrets/value, and is always audited.",
+    doc="Get the value of a secret.\n\nRequires permission to get safesecrets/value, and is always audited. A store "
+    "with strict reveal also requires permission to create safesecrets/value.",
 )
 ROLLOUT: Final = Route(
     "GET", _PATH + "/rollout", Nothing, Nothing, a.Rollout,

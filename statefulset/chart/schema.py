@@ -103,7 +103,7 @@ SCHEMA: Final = _object(
         ),
         "imagePullSecrets": _list({**_NAMED, "type": ["object", "string"]}),
         **_VOLUME,
-        **dict.fromkeys(("ephemeral", "restartWorkloads", "requirePodTokens", "vaultJson"), _BOOLEAN),
+        **dict.fromkeys(("ephemeral", "restartWorkloads", "requirePodTokens", "strictReveal", "vaultJson"), _BOOLEAN),
         "replaceAfter": {"anyOf": [_text(REPLACE_AFTER_PATTERN), {"const": False}]},
         "quota": _optional(QUOTA),
         "webhookPort": {**_port(manifests.PORTS), "type": ["integer", "null"]},

@@ -22,7 +22,7 @@ from typing import Any, Final
 from node.model._documents import MutableDocument
 from node.model.basic import MAX_INT
 from statefulset import kms_plugin, manifests
-from statefulset.installation import NAMESPACE, REPLACE_AFTER, STATEFULSET, STORE_LABEL
+from statefulset.installation import NAMESPACE, REPLACE_AFTER, STATEFULSET, STORE_LABEL, TAG_BEFORE_STRICT_REVEAL
 from statefulset.manifests import ManifestError, Options
 
 _NAMESPACE_PLACEHOLDER: Final = "release-namespace"
@@ -76,6 +76,7 @@ _CHOICES: Final[Mapping[str, Mapping[str, Any]]] = {
     "eq (int .Values.replicas) 5": {"replicas": 5},
     ".Values.quota": {"quota": _QUOTA},
     ".Values.requirePodTokens": {"require_pod_tokens": True},
+    ".Values.strictReveal": {"strict_reveal": True},
     ".Values.vaultJson": {"vault_json": True},
     ".Values.webhookPort": {"webhook_port": _PORT},
     'include "raftsafe.assignedUser" .': {"assigned_user": True},
@@ -93,6 +94,7 @@ _COMPONENTS: Final = (
 """File name, folder and condition, in the order in which manifests.install appends them."""
 _RULES: Final = {
     "maxLimit": MAX_INT,
+    "tagBeforeStrictReveal": TAG_BEFORE_STRICT_REVEAL.pattern,
     "outsideContainer": kms_plugin.OUTSIDE_CONTAINER,
     "reservedVolumes": kms_plugin.RESERVED_VOLUMES,
     "reservedName": kms_plugin.RESERVED_NAME,

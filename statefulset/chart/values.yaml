@@ -36,6 +36,9 @@ quota: $quota
 restartWorkloads: $restart_workloads
 # Writes JSON into every file that Vault's annotations request. If false, only files named *.json get JSON.
 vaultJson: $vault_json
+# Requires create on safesecrets/value, besides get, to read or compare a value, so that a read-only role with a wildcard
+# reveals nothing. The role raftsafe-revealer has both. Turn it on once your own roles that read values have both too.
+strictReveal: $strict_reveal
 # Delivers secrets only to tokens that are bound to a pod, so that the audit log always names one.
 requirePodTokens: $require_pod_tokens
 # The port of safe-control's webhook. null means 10250, which private GKE clusters need. If safe-control runs on the

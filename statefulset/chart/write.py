@@ -59,6 +59,7 @@ def _values(options: Options) -> str:
         "vault_json": options.vault_json,
         "assigned_user": options.assigned_user or "auto",
         "require_pod_tokens": options.require_pod_tokens,
+        "strict_reveal": options.strict_reveal,
         "webhook_port": options.webhook_port,
         "replace_after": options.replace_after or REPLACE_AFTER,
         "quota": options.quota or "",

@@ -36,6 +36,7 @@ TUNABLE: Final = (
     "SAFE_LEVEL_AFTER",
     "SAFE_RETIRE_AFTER",
     "SAFE_SNAPSHOT_BYTES",
+    "SAFE_STRICT_REVEAL",
 )
 """The node settings that a developer may override: all except those for addresses, paths and trust."""
 MARK: Final = "SAFE_DEV_HOME"

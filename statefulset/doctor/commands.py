@@ -12,10 +12,14 @@ from typing import Any, Final
 from node.model import shell
 from statefulset import manifests, released
 from statefulset.doctor.facts import Facts, Installed
-from statefulset.installation import CONTROL, NAMESPACE, STATEFULSET
+from statefulset.installation import CONTROL, NAMESPACE, STATEFULSET, STRICT_REVEAL
 from statefulset.kube import ownership
 
-_FLAG_OPTIONS: Final = {"SAFE_REQUIRE_POD_TOKENS": "--require-pod-tokens", "SAFE_VAULT_JSON": "--vault-json"}
+_FLAG_OPTIONS: Final = {
+    "SAFE_REQUIRE_POD_TOKENS": "--require-pod-tokens",
+    STRICT_REVEAL: "--strict-reveal",
+    "SAFE_VAULT_JSON": "--vault-json",
+}
 """Boolean environment variables, and the flags of `safe install` that turn them on."""
 _VALUE_OPTIONS: Final = {
     manifests.SIDECAR: "--sidecar-image",
@@ -52,11 +56,12 @@ def safe(facts: Facts, command: str) -> str:
     return f"`safe{context}{namespace} {command}`"
 
 
-def reapply(facts: Facts, *, other_sidecar: bool = False) -> str:
+def reapply(facts: Facts, *, other_sidecar: bool = False, strict_reveal: bool = False) -> str:
     """Format the command that reapplies the manifests with the options that they were installed with.
 
     An omitted option would revert to its default, for example from five store nodes to three. With `other_sidecar`,
-    the command also sets the sidecar's image, for which it has the placeholder IMAGE.
+    the command also sets the sidecar's image, for which it has the placeholder IMAGE. With `strict_reveal`, it
+    also turns that on.
     """
     documents = facts.installed.documents if isinstance(facts.installed, Installed) else {}
     statefulset = documents.get(f"StatefulSet {STATEFULSET}")
@@ -66,6 +71,7 @@ def reapply(facts: Facts, *, other_sidecar: bool = False) -> str:
     if release := annotations.get(ownership.RELEASE):
         namespace = annotations.get(ownership.RELEASE_NAMESPACE, facts.namespace)
         value = " --set images.sidecar=IMAGE" if other_sidecar else ""
+        value += " --set strictReveal=true" if strict_reveal else ""
         return f"`helm -n {shell.names(namespace)} upgrade {shell.names(release)} CHART --reuse-values{value}`"
     options = list(_install_options(statefulset, control))
     if other_sidecar:
@@ -73,6 +79,8 @@ def reapply(facts: Facts, *, other_sidecar: bool = False) -> str:
             *(option for option in options if not option.startswith("--sidecar-image ")),
             "--sidecar-image IMAGE",
         ]
+    if strict_reveal and "--strict-reveal" not in options:
+        options.append("--strict-reveal")
     if facts.namespace != NAMESPACE:
         options.insert(0, f"--namespace {facts.namespace}")
     return f"`{' '.join(['safe install', *options])} | kubectl apply -f -`"

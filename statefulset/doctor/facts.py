@@ -141,6 +141,8 @@ class Installed:
     """For ready pods of safe-control that do not reach the API server as themselves, the cause that they report."""
     permissions_in: str = ""
     """The namespace to which the actions on secrets in `permissions` refer, or "" for all."""
+    may_create_values: bool = False
+    """Whether the user may create safesecrets/value there, without which strict reveal denies the action "reveal"."""
 
 
 @dataclass(frozen=True)

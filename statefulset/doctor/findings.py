@@ -8,6 +8,7 @@ from typing import Final
 from node.errors import describe_unexpected
 from statefulset import output
 from statefulset.doctor.checks import (
+    _reveal,
     _swap,
     appliers,
     canaries,
@@ -72,6 +73,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     storage.backups,
     namespaces.namespaces,
     readers.readers,
+    _reveal.reveal,
 )
 """All checks, ordered so that a cause is reported before its effects."""
 

@@ -31,6 +31,7 @@ LIFE = [
     "test_policies.py",
     "test_proxy.py",
     "test_readers.py",
+    "test_reveal.py",
     "test_starts.py",
     "test_teams.py",
     "test_troubles.py",

@@ -19,7 +19,7 @@ APPLIED = re.compile(r"safe install([^|`\n]*)\| kubectl apply")
 def test_each_step_of_the_installation_guide_keeps_what_the_earlier_ones_added(tmp_path: Path) -> None:
     page = steps_of(ROOT / "docs/install.md").replace("\\\n", "")
     (tmp_path / "kms.yaml").write_text("image: example/plugin:1")
-    (chosen,) = re.findall(r"^my_options=\(\) +# for example: (.*)", page, re.MULTILINE)
+    (chosen,) = re.findall(r"^my_options=\(--strict-reveal\) +# for example: (.*)", page, re.MULTILINE)
     added = ["example/plugin:1", "kind: CronJob", "kind: ServiceMonitor"]
     for step, options in zip(range(1, len(added) + 1), APPLIED.findall(page), strict=True):
         script = f"my_options={chosen}; {IN_SHELL} install {options}"

@@ -52,9 +52,10 @@ rules:
   - apiGroups: [raftsafe.io]
     resources: [safesecrets]
     verbs: [get, list, watch]
+  # `create` makes nothing. With --strict-reveal, it tells this role from one that reads every resource.
   - apiGroups: [raftsafe.io]
     resources: [safesecrets/value]
-    verbs: [get]
+    verbs: [get, create]
 ---
 # Operates the store and manages all secrets, but cannot read values, which requires a separate role.
 apiVersion: rbac.authorization.k8s.io/v1

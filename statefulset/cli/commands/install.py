@@ -14,7 +14,7 @@ from node.model import shell
 from statefulset import output, released
 from statefulset.cli import global_options, parsing
 from statefulset.client.errors import usage
-from statefulset.installation import NAMESPACE, REPLACE_AFTER
+from statefulset.installation import NAMESPACE, REPLACE_AFTER, TAG_BEFORE_STRICT_REVEAL
 
 if TYPE_CHECKING:
     from node.model._documents import MutableDocument
@@ -69,7 +69,7 @@ HELP_SECTIONS: Final = {
     "Backups": ("--backup", "--backup-time-zone", "--backup-keep", "--backup-storage-class", "--backup-storage-size"),
     "Monitoring": ("--service-monitor", "--monitor-label"),
     "Delivery": ("--restart-workloads", "--vault-json", "--webhook-port"),
-    "Security": ("--require-pod-tokens", "--assigned-user", "--kms"),
+    "Security": ("--strict-reveal", "--require-pod-tokens", "--assigned-user", "--kms"),
     "Output": ("--chart", "--review"),
 }
 
@@ -159,6 +159,12 @@ HELP_SECTIONS: Final = {
     "makes exceptions.",
 )
 @click.option(
+    "--strict-reveal",
+    is_flag=True,
+    help="Require create on safesecrets/value, besides get, to read or compare a value, so that a read-only role with "
+    "a wildcard reveals nothing. The role raftsafe-revealer has both.",
+)
+@click.option(
     "--require-pod-tokens",
     is_flag=True,
     help="Deliver secrets only to tokens that are bound to a pod, so that the audit log always names one.",
@@ -209,6 +215,7 @@ def install(
     kms: str | None,
     chart: str | None,
     review: bool,
+    strict_reveal: bool = False,
 ) -> None:
     """Print the manifests of a raftsafe installation. Nothing is applied.
 
@@ -266,9 +273,12 @@ def install(
             require_pod_tokens=require_pod_tokens,
             assigned_user=assigned_user,
             kms=None if kms is None else kms_file.read(kms),
+            strict_reveal=strict_reveal,
         )
     except manifests.ManifestError as error:
         raise usage(str(error), "see `safe install --help`") from None
+    if strict_reveal and TAG_BEFORE_STRICT_REVEAL.search(options.image or ""):
+        output.note(f"warning: --strict-reveal has no effect with {options.image}: it needs nodes of 0.11.0 or later")
     if chart is not None:
         if review:
             output.note("warning: --review has no effect with --chart; run it without --chart")

@@ -11,6 +11,7 @@ from sidecar.wire import _sentences
 from statefulset import output
 from statefulset.controller import _refusals
 from statefulset.doctor import applied, commands
+from statefulset.doctor.checks import _reveal
 from statefulset.doctor.checks.restart import DO_NOT_RESTART, what_a_new_pod_lacks
 from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import Finding, few, installation_check, node_statuses
@@ -193,7 +194,9 @@ def rights(facts: Facts) -> Iterator[Finding]:
     if isinstance(installed.permissions, Unknown):
         yield Finding("access", "skipped", installed.permissions.why)
         return
-    yield _access_finding(installed.permissions, installed.permissions_in)
+    yield _access_finding(
+        _reveal.effective_permissions(facts, installed, installed.permissions), installed.permissions_in
+    )
 
 
 def _access_finding(permissions: Mapping[str, bool], namespace: str) -> Finding:

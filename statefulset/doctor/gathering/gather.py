@@ -74,6 +74,9 @@ ACCESS: Final = {
     "reveal": ("get", "safesecrets", "value"),
 }
 """The verb, resource and subresource that each action on the store needs (see node/model/routes.py)."""
+_ALSO_NEEDED: Final = {"put": ("update", "safesecrets", ""), "reveal": ("get", "safesecrets", "")}
+"""The second permission of the actions that need two."""
+_CREATE_VALUE: Final = ("create", "safesecrets", "value")
 
 
 def gather_from(target: Target, timeout: float, namespace: str = "") -> Facts:
@@ -95,7 +98,8 @@ def gather_from(target: Target, timeout: float, namespace: str = "") -> Facts:
         else Unknown(target.why_no_api_access())
     )
     if user is not None and not isinstance(installed, Unknown):
-        installed = _with_team_permissions(user.api, installed, namespace or target.default_namespace)
+        installed = _with_team_permissions(user.api, installed, namespace, target.default_namespace)
+        installed = _with_strict_permission(user.api, installed)
     store = store_query.result()
     any_responded = not isinstance(store["nodes"], Unknown) and any(node.status for node in store["nodes"])
     # Nothing could be examined, so there is no report.
@@ -412,26 +416,49 @@ def _nodes_may_review(api: Api, namespace: str) -> bool | Unknown:
     return True
 
 
-def _with_team_permissions(api: Api, installed: Installed, namespace: str) -> Installed:
-    """Ask about one namespace if the user may not list the secrets of all, as a team's roles are bound there."""
-    if isinstance(installed.permissions, Unknown) or installed.permissions["list secrets"]:
+def _with_team_permissions(api: Api, installed: Installed, named: str, default: str) -> Installed:
+    """Ask about one namespace, as a team's roles are bound there: the `named` one if the user may not do everything in
+    all, and otherwise the `default` one if the user may not even list the secrets of all.
+    """
+    if isinstance(installed.permissions, Unknown) or all(installed.permissions.values()):
         return installed
+    if installed.permissions["list secrets"] and not named:
+        return installed
+    namespace = named or default
     with contextlib.suppress(UnavailableError):
         return dataclasses.replace(installed, permissions=_user_permissions(api, namespace), permissions_in=namespace)
     return installed
+
+
+def _with_strict_permission(api: Api, installed: Installed) -> Installed:
+    """Ask whether a user who may reveal values also has the permission that strict reveal adds."""
+    if isinstance(installed.permissions, Unknown) or not installed.permissions["reveal"]:
+        return installed
+    try:
+        return dataclasses.replace(installed, may_create_values=_may(api, _CREATE_VALUE, installed.permissions_in))
+    except (ForbiddenError, UnavailableError) as error:
+        return dataclasses.replace(installed, permissions=Unknown(str(error)))
 
 
 def _user_permissions(api: Api, namespace: str = "") -> dict[str, bool] | Unknown:
     """Return, for each action in `ACCESS`, whether the user may perform it in this namespace, or else in all."""
     allowed = {}
     try:
-        for action, (verb, resource, subresource) in ACCESS.items():
-            attributes = {"group": "raftsafe.io", "resource": resource, "subresource": subresource, "verb": verb}
-            attributes |= {"namespace": namespace} if namespace and resource == "safesecrets" else {}
-            allowed[action] = api.allowed("SelfSubjectAccessReview", {"resourceAttributes": attributes})
+        for action, permission in ACCESS.items():
+            allowed[action] = _may(api, permission, namespace)
+            if allowed[action] and action in _ALSO_NEEDED:
+                allowed[action] = _may(api, _ALSO_NEEDED[action], namespace)
     except ForbiddenError as error:
         return Unknown(str(error))
     return allowed
+
+
+def _may(api: Api, permission: tuple[str, str, str], namespace: str) -> bool:
+    verb, resource, subresource = permission
+    attributes = {"group": "raftsafe.io", "resource": resource, "subresource": subresource, "verb": verb}
+    if namespace and resource == "safesecrets":
+        attributes["namespace"] = namespace
+    return api.allowed("SelfSubjectAccessReview", {"resourceAttributes": attributes})
 
 
 # Released names, which raftsafe itself no longer uses.

@@ -67,7 +67,7 @@ class Store:
 
     def diagnosis(self) -> str:
         """The first finding of `safe doctor`; empty if nothing is wrong but that there is no backup."""
-        found = (each for each in self.ask("doctor")["checks"] if each["check"] != "backups")
+        found = (each for each in self.ask("doctor")["checks"] if each["check"] not in ("backups", "reveal"))
         return next((each["what"] for each in found if each["level"] in ("FAIL", "warn")), "")
 
     def pod(self, name: str) -> Any:

@@ -29,7 +29,11 @@ def first_finding(store: Store) -> str:
         raise LabError(f"safe doctor: exit code {done.returncode}: {done.stderr}") from None
     if "error" in answer:
         return answer["error"]["message"]
-    problems = (each for each in answer["checks"] if each["level"] in ("FAIL", "warn") and each["check"] != "backups")
+    problems = (
+        each
+        for each in answer["checks"]
+        if each["level"] in ("FAIL", "warn") and each["check"] not in ("backups", "reveal")
+    )
     return next((each["what"] for each in problems), "")
 
 

@@ -65,6 +65,8 @@ CHOICES: list[tuple[dict[str, Any], dict[str, Any]]] = [
         {"replicas": 5, "quota": "bytes=1Mi", "require_pod_tokens": True, "assigned_user": True, "storage_class": "x"},
         {"replicas": 5, "quota": "bytes=1Mi", "requirePodTokens": True, "assignedUser": True, "storageClass": "x"},
     ),
+    ({"strict_reveal": True}, {"strictReveal": True}),
+    ({"strict_reveal": True, "require_pod_tokens": True}, {"strictReveal": True, "requirePodTokens": True}),
     ({"require_pod_tokens": True, "replicas": 5}, {"requirePodTokens": True, "replicas": 5}),
     ({"webhook_port": 9443}, {"webhookPort": 9443}),
     ({"storage_size": "10G", "quota": "bytes=1k,secrets=2,"}, {"storageSize": "10G", "quota": "bytes=1k,secrets=2,"}),

@@ -79,7 +79,7 @@ def trouble(cluster: Machines, api: ApiServer) -> Callable[[], str]:
         done = subprocess.run(command, env=env, capture_output=True, timeout=120, check=False)
         assert done.stdout, done.stderr
         first = json.loads(done.stdout)["checks"][0]
-        well = first["level"] not in ("FAIL", "warn") or first["check"] == "backups"
+        well = first["level"] not in ("FAIL", "warn") or first["check"] in ("backups", "reveal")
         return "" if well else "{check}: {what} -> {remedy}".format(**first)
 
     return ask

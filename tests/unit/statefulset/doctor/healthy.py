@@ -35,6 +35,7 @@ def status(name: str = "safe-0", **more: Any) -> Status:
         "quorum": True,
         "ready": True,
         "disk_ok": True,
+        "strict_reveal": True,
         "proven_backup": backup(20 * HOUR_MS),
         "connected": ["safe-0", "safe-1", "safe-2"],
         **more,

@@ -13,7 +13,7 @@ SHARED_FACTS = {"where", "now_ms", "version", "namespace", "context", "nodes", "
 SHARED_INSTALLED = {
     *("absent", "unread", "documents", "pods", "control", "warnings", "claims", "handshakes", "review", "identity"),
     *("secrets", "backup", "unreachable_webhooks", "machines", "leases", "replacement", "free_nodes", "imbalance"),
-    *("preemptions", "members", "control_troubles", "permissions", "permissions_in"),
+    *("preemptions", "members", "control_troubles", "permissions", "permissions_in", "may_create_values"),
 }
 # No check lists these. Checks count them, or look up in them the pods and secrets of facts that are limited.
 UNLISTED_FACTS = {"versions", "verdicts"}

@@ -180,3 +180,13 @@ def test_install_refuses_two_namespace_options_that_disagree(capsys):
 def test_chart_hint_names_the_namespace_of_the_global_option(tmp_path, capsys):
     assert run(["-n", "other", "install", "--chart", str(tmp_path / "chart")]) == 0
     assert "--namespace other " in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("image", "warns"), [("node:0.10.0", True), ("node:0.9.0@sha256:" + "0" * 64, True), ("node:0.11.0", False)]
+)
+def test_strict_reveal_warns_of_an_image_that_ignores_it(capfd, image, warns):
+    assert run(["install", "--strict-reveal", "--image", f"registry.example/{image}"]) == 0
+    printed = capfd.readouterr()
+    assert "SAFE_STRICT_REVEAL" in printed.out
+    assert ("--strict-reveal has no effect" in printed.err) == warns
