@@ -102,7 +102,7 @@ def _check_possible(record: Record, action: Action, version_changed: bool) -> No
     waits_for_pods = state.rotation is not None and state.rotation.waits_for_pods
     progress_hint = f"`safe get {name}` shows its progress"
     if is_refused and state.trial is not None:
-        hint = f"wait for it, or end it with `safe rollout promote` or `safe rollout undo`; {progress_hint}"
+        hint = f"wait for it, or end it with `safe rollout undo`; {progress_hint}"
         raise Rejected(f"a canary of {name} is in progress", code="conflict", hint=hint)
     if action is Action.ROTATE_FORCE and (is_refused or version_changed or not waits_for_pods):
         raise Rejected(f"the rotation of {name} is not waiting for pods", code="conflict", hint=progress_hint)

@@ -22,7 +22,7 @@ from statefulset.client.errors import UNAVAILABLE, ClientError
 from statefulset.client.http import Answer, Body, Client, Data, Query
 from statefulset.client.links import tls
 from statefulset.client.retries import Failure
-from statefulset.rollouts import evidence, whole_restarts
+from statefulset.rollouts import _present_value, evidence, whole_restarts
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -156,7 +156,15 @@ class Store:
         namespace = name.partition("/")[0]
         gaps = evidence.describe_gaps(rollout, consumers, namespace)
         gaps += whole_restarts.describe(consumers, namespace, pause=rollout.is_paused)
-        return canaries.describe_skipped(rollout.skipped, namespace) + gaps
+        # Once pods have got the value or are being replaced, an outage may be the canary's own.
+        canary = rollout.canary
+        is_about_to_begin = rollout.tried and canary is not None and not (canary.pod or canary.is_replacing_pods)
+        outage = _present_value.describe_outage(rollout, consumers) if is_about_to_begin else []
+        return outage + canaries.describe_skipped(rollout.skipped, namespace) + gaps
+
+    def failing_checks(self, name: str) -> list[str]:
+        """Describe the checks that fail with a secret's present value, without naming other namespaces' workloads."""
+        return _present_value.describe_failing_checks(self.rollout(name), self.consumers(name), name.partition("/")[0])
 
     def sidecars(self) -> Sidecars:
         """Return the receipts from all nodes. This also works without a quorum."""

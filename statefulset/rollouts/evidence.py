@@ -16,7 +16,7 @@ from statefulset import output
 from statefulset.client import canaries, merge
 from statefulset.client.errors import ClientError
 from statefulset.client.merge import Rollout, full_name
-from statefulset.rollouts import _holds, _slow_probes
+from statefulset.rollouts import _holds, _present_value, _slow_probes
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
@@ -27,8 +27,7 @@ OLD_STORE: Final = merge.OLD_STORE
 UPGRADE_STORE: Final = "it reads the secret only at startup, which needs store nodes of 0.4.0 or later"
 _FOREIGN: Final = "a workload in another namespace"
 _RESTART: Final = "`raftsafe.io/notify: restart`"
-_VERIFY: Final = "`raftsafe.io/verify: http GET http://127.0.0.1:PORT/PATH`"
-_HOLD: Final = "`raftsafe.io/verify: http GET http://127.0.0.1:PORT/PATH hold=yes`"
+_VERIFY: Final = '`raftsafe.io/verify: ":PORT/PATH"`'
 EXPLANATIONS: Final = {
     Gap.FILE_ONLY: f"it only receives the file; add {_RESTART} or, if it rereads the file, {_VERIFY}",
     Gap.NO_RESTART: f"it reads the secret only at startup; add {_RESTART} to the pod template",
@@ -42,9 +41,9 @@ EXPLANATIONS: Final = {
     Gap.UNCHECKED_SIGNAL: f"a reload that fails after a signal leaves it Ready; add {_VERIFY} with a path that needs "
     f"the new value, or use {_RESTART}",
     Gap.UNCHECKED_RELOAD: f"nothing checks it after its reload; add {_VERIFY} with a path that needs the new value",
-    Gap.NO_PROBE: f"it has no readiness probe, so only a crash counts; if it serves HTTP, add {_HOLD} with a path "
+    Gap.NO_PROBE: f"it has no readiness probe, so only a crash counts; if it serves HTTP, add {_VERIFY} with a path "
     "that needs the secret, and otherwise a `readinessProbe` that does",
-    Gap.PORT_PROBE: f"its probe only opens a port; if it serves HTTP, add {_HOLD} with a path that needs the secret, "
+    Gap.PORT_PROBE: f"its probe only opens a port; if it serves HTTP, add {_VERIFY} with a path that needs the secret, "
     "and otherwise an `exec` readiness probe that does",
 }
 """The cause and the remedy of each gap. Those of NOT_REPLACED come with the workload."""
@@ -198,7 +197,10 @@ def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -
     found = witnesses(rollout, consumers)
     trying = {each.workload for each in found if each.proof.tries and each.is_running and not each.is_unhealthy}
     gaps = list(_idle_gaps(rollout, consumers, namespace, with_accounts=bool(found)))
+    with_failing_check = {workload for workload, _ in _present_value.pods_with_failing_check(rollout, consumers)}
     for witness in found:
+        if witness.workload in with_failing_check and witness.proof.gap is None:
+            continue  # it has a more exact warning
         is_foreign = _is_foreign(witness, namespace)
         if text := _describe_gap(witness, is_foreign, workload_tries=witness.workload in trying):
             gaps.append((_FOREIGN if is_foreign else witness.workload, text))
@@ -210,7 +212,9 @@ def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -
         witness = _listed_witness(consumer)
         gaps.append((_FOREIGN if _is_foreign(witness, namespace) else witness.workload, text))
     unchecked = [f"not all workloads were checked, so a wrong value may pass: {consumers.error}"]
-    return grouped(gaps) + (unchecked if consumers.error else [])
+    # These go first, because a SafeSecret's status has room for only a few sentences.
+    failing_checks = _present_value.describe_failing_checks(rollout, consumers, namespace)
+    return failing_checks + grouped(gaps) + (unchecked if consumers.error else [])
 
 
 def describe_held(rollout: Rollout) -> list[str]:

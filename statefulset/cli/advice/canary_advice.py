@@ -19,7 +19,7 @@ from node.model import rolling_update
 from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from node.model.answers import Standing
 from node.model.answers_consumers import Consumer, Consumers
-from node.model.evidence import JOB_KINDS, Gap, NotHeld
+from node.model.evidence import Gap, NotHeld
 from node.model.pods import has_probe, holds, probes_only_port
 from node.model.renamed import accept_keywords
 from node.model.workloads import not_replaced
@@ -29,7 +29,7 @@ from statefulset.client.merge import Rollout, full_name
 from statefulset.controller.restarting.plan import Workload
 from statefulset.injector.restart import wants_restart
 from statefulset.kube.budget import why_left_out
-from statefulset.rollouts import evidence, whole_restarts
+from statefulset.rollouts import _present_value, evidence, whole_restarts
 from statefulset.rollouts.evidence import Witness
 
 
@@ -100,7 +100,7 @@ def advise(rollout: Rollout, cluster: ClusterView, consumers: Consumers | None =
     witnesses = evidence.witnesses(rollout, consumers)
     restarted = {witness.workload for witness in witnesses if witness.facts.pinned and witness.proof.tries}
     warnings = [
-        *_describe_outage(rollout, consumers),
+        *_present_value.describe_outage(rollout, consumers),
         *_describe_untried(rollout, witnesses),
         *evidence.describe_gaps(rollout, consumers),
         *evidence.grouped(_find_risks(rollout, cluster, restarted - whole_restarts.with_first_pod(consumers))),
@@ -119,22 +119,6 @@ def _with_ignored_hold(consumer: Consumer, cluster: ClusterView) -> Consumer:
     if not holds(details.pod, ""):
         return amended(consumer, holds=False)  # this is known now, so no warning has to allow for a hold
     return replace(consumer, holds=True, not_held=NotHeld.LEVEL)
-
-
-def _describe_outage(rollout: Rollout, consumers: Consumers) -> list[str]:
-    """Say so if all pods fail with the previous value, as after its provider has revoked it."""
-    failing = {full_name(pod) for pod in rollout.pods if pod.well is False and not pod.in_canary}
-    pods = {name: pod for name, pod in evidence.by_pod(consumers).items() if not (pod.leaving or pod.kind in JOB_KINDS)}
-    if consumers.error or not pods:
-        return []
-    # None means that a pod's readiness is unknown, which is no evidence of an outage.
-    all_fail = all(pod.ready is False or name in failing for name, pod in pods.items())
-    if not all_fail:
-        return []
-    return [
-        f"no pod that uses {rollout.name} is Ready and healthy, so a canary protects nothing, and an undo would bring "
-        f"the previous value back; to give the new one to all pods now: safe rollout promote {rollout.name}"
-    ]
 
 
 def _describe_untried(rollout: Rollout, witnesses: Sequence[Witness]) -> list[str]:

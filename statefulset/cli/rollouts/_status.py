@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from node.model.answers_consumers import Consumers
 from statefulset import output
 from statefulset.cli.rollouts import _table
 from statefulset.cli.rollouts._summary import applier_cause, on_undone_version, summarize
@@ -57,11 +58,12 @@ def _print_untried(progress: Rollout) -> None:
 
 def note_what_is_awaited(progress: Rollout) -> None:
     from statefulset.client.merge import few_pods
+    from statefulset.rollouts import _present_value
 
     if any(workload.reason == "cut_off" for workload in progress.waiting):
         output.note(
             "the canary has no time limit while a running pod is not connected; reconnect or delete the pod, or end "
-            f"the canary with `safe rollout promote {progress.name}` or `safe rollout undo {progress.name}`"
+            f"the canary with `safe rollout undo {progress.name}`"
         )
     if progress.restarting and not on_undone_version(progress):
         output.note(
@@ -72,6 +74,10 @@ def note_what_is_awaited(progress: Rollout) -> None:
         output.note("hint: if no pod starts, the Events of its namespace and `safe doctor` show why")
     for line in _describe_blocking(progress):
         output.note(line)
+    if progress.canary is not None:
+        # Without the consumers, each pod counts as a workload, and the table has listed them all.
+        for sentence in _present_value.describe_failing_checks(progress, Consumers())[:1]:
+            output.note(f"warning: {sentence}")
 
 
 def warn_of_failing_applier(progress: Rollout) -> None:

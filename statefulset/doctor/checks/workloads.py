@@ -27,7 +27,7 @@ from statefulset.doctor.facts import Facts, Installed, Unknown
 from statefulset.doctor.finding import MAX_NAMED, Finding, account_of, few, missing_secrets, namespaced_name
 from statefulset.injector.pods import INIT, SIDECAR
 from statefulset.kube import pod_status
-from statefulset.rollouts import notify_checks
+from statefulset.rollouts import _present_value, notify_checks
 from statefulset.rollouts.census import Census, is_lost, name_of
 
 # All but `sidecars` are defined elsewhere, and were released under this module's name.
@@ -370,6 +370,7 @@ def _check_health(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Finding]
     """Report the pods that are unhealthy with their files. Appliers are listed apart, because their remedy differs."""
     applications = []
     applier_pods = []
+    by_remedy_for_check: dict[str, list[str]] = {}
     for pod in sorted(present, key=full_name):
         if not pod.connected or not (why := merge.unhealthy_reason(pod)):
             continue
@@ -377,8 +378,13 @@ def _check_health(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Finding]
         if secret := appliers.applied_by(facts, pod):
             if not appliers.waits_for_room(facts, secret):
                 applier_pods.append((described, appliers.unhealthy_remedy(pod, secret)))
+        elif remedy := _present_value.likely_remedy(why):
+            by_remedy_for_check.setdefault(remedy, []).append(described)
         else:
             applications.append(described)
+    for remedy, pods in by_remedy_for_check.items():
+        what = f"{len(pods)} unhealthy, perhaps because the check is broken: {few(pods)}"
+        yield Finding("sidecars", "FAIL", what, f"{remedy}; if a new value is wrong: `safe rollback NAMESPACE/NAME`")
     if applications:
         what = f"{len(applications)} unhealthy since the files changed: {few(applications)}"
         remedy = "if a new value is wrong: `safe rollback NAMESPACE/NAME`; `safe sidecars` shows what each pod holds"

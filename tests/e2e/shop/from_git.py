@@ -22,10 +22,9 @@ def revert_with(release: Release, command: str) -> None:
     is_incident = not release.pods_with(release.first_key, "worker")
     release.ci.must(command)
     if is_incident:
-        promote = f"safe rollout promote {release.secret}"
-        message = "jsonpath={.status.conditions[0].message}"
-        until(lambda: promote in release.kubectl("get", "safesecret", SECRET, "-o", message), "the advice", pause=2)
-        release.ci.must(promote)
+        query = "get", "safesecret", SECRET, "-o", "jsonpath={.status.conditions[0].reason}"
+        until(lambda: release.kubectl(*query) in ("Canary", "CanaryPaused"), "the canary of the revert", pause=2)
+        release.ci.must(f"safe rollout promote {release.secret}")
     release.ci.must(f"safe rollout status {release.secret} --wait")
 
 

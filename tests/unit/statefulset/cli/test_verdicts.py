@@ -107,7 +107,8 @@ def test_put_names_min_ready_seconds_where_it_would_keep_an_old_pod(safe, kubern
     ("pods", "is_down"),
     [
         ([{"notify": "restart", "ready": False}] * 2, True),
-        ([{"verify": True, "unwell": "503"}, {"notify": "restart", "ready": False}], True),
+        ([{"verify": True, "unwell": "503"}, {"notify": "restart", "ready": False}], False),
+        ([{"verify": True, "unwell": "503", "ready": False}], True),
         ([{"notify": "restart", "ready": False}, {"kind": "Job", "mode": "init"}], True),
         ([{"notify": "restart", "ready": False}, {"notify": "restart"}], False),
         ([], False),

@@ -30,15 +30,19 @@ def put(safe, *options):
         ({"mode": "init"}, "StatefulSet payments/web will not try", "remove `raftsafe.io/mode: init`"),
         ({"kind": "Job", "mode": "init"}, "Job payments/web will not try", "keep the old value valid"),
         ({"kind": "", "notify": "restart"}, "Pod payments/web-0 will not try", "use a Deployment"),
-        ({"notify": "signal"}, "StatefulSet payments/web may not notice", "add `raftsafe.io/verify: http GET"),
-        ({"notify": "http"}, "StatefulSet payments/web may not notice", "add `raftsafe.io/verify: http GET"),
+        ({"notify": "signal"}, "StatefulSet payments/web may not notice", 'add `raftsafe.io/verify: ":PORT'),
+        ({"notify": "http"}, "StatefulSet payments/web may not notice", 'add `raftsafe.io/verify: ":PORT'),
         ({"notify": "restart", "probe": False}, "StatefulSet payments/web may not notice", "`readinessProbe`"),
         ({"notify": "restart", "ready": False}, "StatefulSet payments/web may not try", "none of its pods is Ready"),
-        ({"verify": True, "unwell": "503"}, "StatefulSet payments/web may not try", "already unhealthy"),
+        (
+            {"verify": True, "unwell": "503"},
+            "StatefulSet payments/web may not try",
+            "already fails with the present value",
+        ),
         (
             {"verify": True, "unwell": "503", "notify": "restart"},
             "StatefulSet payments/web may not",
-            "already unhealthy",
+            "already fails with the present value",
         ),
     ],
 )

@@ -156,7 +156,7 @@ def test_running_canary_advises_the_deployment_and_ends_with_a_revert(team, paus
     team.deploy(sealed=team.sealed(pw=b"two"), canary=True, pause=pause)
     message = team.conditions()["Ready"]["message"]
     assert advice in message
-    assert f"if this is a rollback, `safe rollout promote {NAME}`" in message
+    assert "promote" not in message
 
     team.deploy(**old)
     assert team.conditions()["Ready"]["reason"] == "Stored"
