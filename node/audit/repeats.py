@@ -4,6 +4,9 @@ Such a client, if it claims to hold nothing, is sent all its secrets each time. 
 out of a rotated log within seconds. So once it has opened MAX_LOGGED_STREAMS streams in a window, it counts as looping:
 each fact about it, such as the delivery of one version, is logged once more and then only counted. A new fact is never
 omitted, and other clients cost one entry each.
+
+In `delivery.repeated`, `streams` is the number of connections in a period of `seconds`, and `counted` is the number of
+deliveries without a line.
 """
 
 from __future__ import annotations

@@ -1,10 +1,52 @@
 """Declares the audit lines that record who had which version. Nodes write them, and `safe audit exposure` reads them.
 
 Logs outlive releases, so fields are optional, and none may change its name or meaning.
-docs/reference/audit.md lists them.
+docs/reference/audit.md lists the common ones.
 
 With `safe install --require-pod-tokens`, every delivery names a pod. But whoever may create a service account's tokens
 can request one that names another's pod. Only the client's address then shows that the pod was not the reader.
+
+The store logs these events about its keys and itself:
+
+`keys.in_use`, `keys.added`, `keys.retired`: A key became active, or a data key, which encrypts values, was added or
+retired.
+
+`keys.rewrapped`, `keys.resealed`: A data key was encrypted with a new root key, or all values were encrypted with a new
+data key.
+
+`keys.identity_encrypted`, `keys.identity_restored`: The Secret `raftsafe-identity` was encrypted with a KMS key, or
+restored. `kept_as` names the copy that the node saved of the Secret's earlier content.
+
+`cluster.level`, `cluster.members`, `cluster.recovered`: The storage level changed, or the set of store nodes changed.
+Fields ending in `_before` have the old values.
+
+`cluster.quota`: A change in the store nodes' settings changed the default quota, which is in `limits`.
+
+It logs these about changes:
+
+`change.inherited`: The leader (the store node that orders all writes) accepted a change, and a later leader or
+`safe recover` applied that change. `command` is the kind of change, and `actor` is who requested it.
+
+`applier.step`: A version was waiting for its applier, the workload that makes another system, such as a database,
+accept a new value. The `outcome` is `confirmed` if the applier has confirmed the version. It is `accepted` if
+applications may get the version because it has no new value. It is `waiting` if the version still waits, and `cause`
+then says why.
+
+`canary.admit`: `wave`, `pods`, `restart_stage`, `serviceaccount` and `first_pods` say which pods may now get the value,
+and `skipped` lists the workloads that were left out. A write that is undone at once also has `undone` and `warnings`.
+
+An operator's requests have these fields:
+
+`key`, `operation`, `key_id`, `new_key_id`, `old_key_ids`: a key operation. In the event `admin.keys.turn`, `operation`
+is `rotate` or `retire`. In the event `admin.keys.kms`, it is `on` or `off`.
+
+`size`, `size_before`: the number of store nodes after and before a resize
+
+`survivor`, `voters_before`, `gone`: in a recovery: the store node that the store is recovered from, the nodes that had
+a vote before, and the nodes that are lost
+
+`written_ms` is when a version was written. It tells two versions with one number apart, because numbers restart after a
+restore.
 """
 
 from __future__ import annotations

@@ -8,6 +8,9 @@ If a repeated check of an applier fails, `safe doctor` fails and RaftsafeApplier
 only warns. An applier without pods is reported only by doctor, unless a change waits for it.
 `safe backup restore --replace` also restores or removes a secret's applier. The store sometimes writes the last
 released values again, as a new version for the applier.
+
+If a value that the other system refuses was forced on the applications, only `safe rotate --now` removes it. A rollback
+keeps it in `.previous`, so the applier would fail on it again.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 The original role keeps LOGIN, without which its scheduled jobs and its sessions on the server's socket would fail.
 Only a superuser can see whether a role has a password. So the retired original also gets the expiry `RETIRED`, which
 anybody can see, and which makes a password useless that a script sets again. Its own expiry moves to the `Record`.
+
+A lock on the original also does not reach the logins with KEEP_ORIGINAL.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The password verifiers of MySQL and MariaDB, and the output of SHOW GRANTS. Pure."""
+"""The password verifiers of MySQL and MariaDB, and the output of SHOW GRANTS. Pure.
+
+MySQL's verifiers have the format CRYPT5. According to its documentation, a user must change the password if
+`caching_sha2_password_enforce_storage_format` enforces another.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""PostgreSQL. Each login is a role that acts as the *owner*, which therefore owns old and new tables alike."""
+"""PostgreSQL. Each login is a role that acts as the *owner*, which therefore owns old and new tables alike.
+
+On 16.0 to 16.5, 17.0 and 17.1, a session acts as the generated user after DISCARD ALL, which PgBouncer sends.
+`current_user`, "$user" and attributes such as CREATEDB are then those of that user.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Makes one server accept exactly the logins in a secret. The steps are the same for every kind of server."""
+"""Makes one server accept exactly the logins in a secret. The steps are the same for every kind of server.
+
+The server gets only hashes of new passwords, so its password policy cannot check them.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Reads one version of the secret from the sidecar's files, and finds the logins in it."""
+"""Reads one version of the secret from the sidecar's files, and finds the logins in it.
+
+If the field for the user name or the password is missing, one with a similar name is used, provided that there is only
+one.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,9 @@ The template is only parsed, because compiling it would evaluate constant expres
 mistake is reported only if every rendering would reach it, since a pod that can start must not be denied.
 
 A *node* is a node of the template's syntax tree.
+
+A template's file must exist before any container starts, which rules out an emptyDir and the application's image. A
+custom sidecar image can contain templates under /opt/raftsafe.
 """
 
 from __future__ import annotations
