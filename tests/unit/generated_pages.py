@@ -66,7 +66,7 @@ ALERTS = """\
 
 These Prometheus alerts are installed with [monitoring](../install.md#6-monitor-the-store). A critical alert should page
 someone, and a warning can wait until morning. N and the other words in capitals, such as NAMESPACE, are placeholders
-for the numbers and names in a firing alert. [Concepts](../concepts.md) defines terms such as voter and applier.
+for the numbers and names in a firing alert. [How it works](../how-it-works.md) defines terms such as voter and applier.
 
 | Alert | Severity | Meaning | Remedy |
 |---|---|---|---|

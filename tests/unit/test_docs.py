@@ -28,13 +28,14 @@ POINTERS = tuple(
     for page in (
         "api.md",
         "commands.md",
+        "concepts.md",
         "settings.md",
         "etcd-restore.md",
         "reference/backups.md",
         "reference/lifetimes.md",
     )
 )
-"""Pages that moved, but that the messages of released versions name."""
+"""Pages that moved, but that the messages or manuals of released versions name."""
 
 TOX = re.compile(r"tox run -e ([\w,-]+)")
 HISTORY = re.compile(
