@@ -161,6 +161,7 @@ def warnings(pod: Pod, options: Options, original: Pod | None = None) -> Iterato
     yield from _permission_warnings(pod, options)
     yield from variables.warnings(original or pod, options)
     yield from _notification_warnings(pod, options)
+    yield from _mode_warnings(options)
     yield from restart.warnings(pod["metadata"])
     yield from _hold.warnings(pod, options)
     yield from _nested_mount_warnings(pod, options)
@@ -250,6 +251,17 @@ def _notification_warnings(pod: Pod, options: Options) -> Iterator[str]:
             yield f"{PREFIX}{name} has no effect: in mode init, no sidecar keeps running to detect changes; use native"
     elif kinds["notify"] == "signal":
         yield from signals.warnings(pod, options)
+
+
+def _mode_warnings(options: Options) -> Iterator[str]:
+    """Warn about a time limit that only the sidecar of another mode applies."""
+    if options.mode == "native" and VARIABLES["deadline"] in options.environment:
+        yield (
+            f"{PREFIX}deadline has no effect: in mode native, the pod waits for its secrets without a limit; "
+            f"set activeDeadlineSeconds on a Job, or {PREFIX}mode: init"
+        )
+    if options.mode == "init" and options.environment.get(VARIABLES["max-staleness"], "0") != "0":
+        yield f"{PREFIX}max-staleness has no effect: in mode init, no sidecar keeps running to report it; use native"
 
 
 def _nested_mount_warnings(pod: Pod, options: Options) -> Iterator[str]:
