@@ -272,6 +272,9 @@ class RestoreCommands:
             attributes=access.attributes,
         )
         restored_ms = self._api.services.clock.wall_ms() if self._store.level >= Level.CHANGE_RULES else None
+        if self._store.get(saved.name) is None:
+            # All fields are copies. The history would otherwise say that the author has added them.
+            put = replace(put, untouched=(1 << len(put.fields)) - 1)
         return replace(put, restore=self._store.level >= Level.MARKS, restored_ms=restored_ms, author=saved.author)
 
 
@@ -283,8 +286,9 @@ def _first_that_fits(batch: Callable[..., commands.Batch], *choices: tuple[comma
     """Return the batch of the first choice that fits in one command. Two large values with many grants do not."""
     for puts in choices:
         # A put with `restore` saves the grants that it replaces, for an undo. Only the first put may do that: the
-        # second would save the first one's grants.
-        command = batch(changes=(*puts[:1], *(replace(put, restore=False) for put in puts[1:])))
+        # second would save the first one's grants. Likewise, only the first can be the secret's first version.
+        later = (replace(put, restore=False, untouched=0) for put in puts[1:])
+        command = batch(changes=(*puts[:1], *later))
         with contextlib.suppress(Rejected):
             encode(command, NEWEST)
             return command

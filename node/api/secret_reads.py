@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from node.api import (
     _authorship,
+    _restored_versions,
     _version_changes,
     auth,
     context,
@@ -115,12 +116,14 @@ def history_of(api: AdminApi, record: Record) -> History:
     """Return the history, with a canary and authors that may have names which the caller must not see."""
     repeated = verdicts.repeated_versions(api, record)
     api.limits.charge(len(repeated) * len(record.sealed) // COMPARED_BYTES_PER_UNIT)
-    restored = repeats.rollbacks(record)
+    rollbacks = repeats.rollbacks(record)
+    from_backups = _restored_versions.find(record)
     versions = tuple(
         replace(
             views.version(version),
             repeated=version.version in repeated or UNSET,
-            restores=restored.get(version.version, UNSET),
+            restores=rollbacks.get(version.version, UNSET),
+            restored=version.version in from_backups or UNSET,
             author=_authorship.describe(record.name, version.author),
         )
         for version in (record.content(), *reversed(record.history))

@@ -294,6 +294,10 @@ class Version(Answer, frozen=True, kw_only=True):
     restores: Annotated[int, doc("The version that this rollback has copied, if it is kept.")] | UnsetType = UNSET
     author: Annotated[Author, doc("Absent if it was written below storage level 15.")] | UnsetType = UNSET
     changes: Annotated[FieldChanges, doc("Absent if the version that it replaced is not kept.")] | UnsetType = UNSET
+    restored: (
+        Annotated[bool, doc("A restore made its `changes`. `author` and `created_ms` are those in the backup.")]
+        | UnsetType
+    ) = UNSET
 
 
 class History(Answer, frozen=True, kw_only=True):

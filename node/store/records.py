@@ -190,7 +190,10 @@ class Record(Stored, frozen=True):
     author: Annotated[Author, since(Level.AUTHORS)] = ""
     """Who wrote the current version."""
     untouched: Annotated[FieldBits, since(Level.AUTHORS)] = 0
-    """The fields that a patch has copied from the previous version. It depends on no value."""
+    """The fields that a patch has copied from the previous version, or a restore into a first version.
+
+    It depends on no value.
+    """
 
     def __post_init__(self) -> None:
         """Compute `weight`."""

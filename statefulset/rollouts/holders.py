@@ -10,7 +10,7 @@ pod on a NotReady Kubernetes node is *stranded*.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -58,6 +58,10 @@ class Holders:
     """The pods whose probes can act later than a canary waits, so that being healthy now proves little."""
     unproved: list[str] = field(default_factory=list)
     """A line for each way in which pods can look healthy although the newest version does not work."""
+    undone_versions: Collection[int] = ()
+    """The versions whose canary was undone."""
+    with_undone: list[str] = field(default_factory=list)
+    """Sentences that name the pods with such a version. They do not need its value, but lack the newest one."""
 
     def keep(self, kept: KeptValues | None) -> None:
         """Record the values that are still in use. After a change that missed its field, no older value may go."""
@@ -68,7 +72,7 @@ class Holders:
     @property
     def may_go(self) -> bool:
         """Whether older values can be retired, because it is certain that no pod uses them."""
-        return not self.needed and not self.unknown and not self.stranded
+        return not self.needed and not self.unknown and not self.stranded and not self.with_undone
 
     def stranded_in_words(self, most: int) -> list[str]:
         """Return a warning for each NotReady Kubernetes node, naming at most `most` of its pods."""
@@ -84,18 +88,24 @@ class Holders:
             answer["kept_fields"] = self.kept.kept
         if self.unproved:
             answer["unproved"] = self.unproved
-        unknown = [*self.unknown, *self.stranded_in_words(5)]
+        undone = [f"{use}, which was undone" for use in self.with_undone]
+        unknown = [*self.unknown, *undone, *self.stranded_in_words(5)]
         return {**answer, "needed": self.needed, "unknown": unknown} | (
             {"stranded": self.stranded} if self.stranded else {}
         )
 
 
-def holders(rollout: Rollout, receipts: Sequence[Sidecar] | None, consumers: Consumers | None = None) -> Holders:
+def holders(
+    rollout: Rollout,
+    receipts: Sequence[Sidecar] | None,
+    consumers: Consumers | None = None,
+    undone_versions: Collection[int] = (),
+) -> Holders:
     """Determine which version each pod uses, and what still depends on older versions.
 
     `receipts` are the sidecar reports of every node that responded, or None if the user may not list sidecars.
     """
-    result = Holders(rollout.version)
+    result = Holders(rollout.version, undone_versions=undone_versions)
     by_pod = None if receipts is None else {full_name(receipt): receipt for receipt in merge.sidecars(receipts)}
     if rollout.tried:
         result.needed.append(f"version {rollout.version} is in a canary, which can still be undone")
@@ -196,7 +206,8 @@ def _record_version(result: Holders, pod: Standing, secret: str, receipts: Mappi
         result.perhaps.setdefault(later, []).append(name)
     if used < result.newest:
         use = f"started with version {used}" if pod.pinned else f"has version {used}"
-        result.needed.append(f"{name} {use}")
+        uses = result.with_undone if used in result.undone_versions else result.needed
+        uses.append(f"{name} {use}")
         return False
     result.since_ms = max(result.since_ms or 0, pod.at_ms)
     return True

@@ -7,6 +7,7 @@ version, and `may_go` that no pod can still need an older one.
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -42,7 +43,8 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
     """List the kept versions of a secret, newest first, with who wrote each and which fields it changed.
 
     Unless you may reveal the secret, a field that was written again with the same size is "perhaps changed". A dash
-    means that the store has not recorded the author, or has not kept the version before.
+    means that the store has not recorded the author, or has not kept the version before. Long lists of fields are
+    counted, and --json names them all.
 
     With --pods it queries every node and shows whether any pod still uses an older version, so that you know when an
     old password can be disabled. With a kubeconfig it also checks which pods exist. Pods that were lost with a member
@@ -56,6 +58,7 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
             answer = client.get(routes.HISTORY, name, query)  # a write or an undo came between, and its pods need a row
         # Mention NotReady Kubernetes nodes only if no pod on such a node is named already.
         not_ready_nodes = _not_ready_nodes(client) if usage is not None and not usage.stranded and not as_json else []
+        newest_state = "" if as_json else _state_of_newest(client, answer.data, local)
     versions = answer.data.versions
     if as_json:
         data = to_json(answer.data)
@@ -71,8 +74,8 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
                 output.when(version.created_ms),
                 _history_columns.describe_author(version),
                 _history_columns.describe_changes(version),
-                answers.describe_fields(version),
-                _describe_state(position, version, answer.data),
+                _history_columns.describe_fields(version),
+                _describe_state(position, version, answer.data, newest_state),
                 *([] if usage is None else [_describe_pods(usage, version.version)]),
             )
             for position, version in enumerate(versions)
@@ -120,7 +123,7 @@ def _find_holders(client: Client, secret_history: History, as_json: bool) -> Hol
     except ClientError as error:
         if error.code != "forbidden":
             raise
-    usage = holders(rollout, receipts, consumers)
+    usage = holders(rollout, receipts, consumers, _undone_versions(secret_history))
     if usage.may_go and usage.pods:
         if secret_history.versions[0].version != usage.newest:  # it was written meanwhile
             usage.unknown.append(f"which fields version {usage.newest} has changed")
@@ -128,6 +131,14 @@ def _find_holders(client: Client, secret_history: History, as_json: bool) -> Hol
             readings = unread_fields.readings_of(consumers) or {Reading()}
             usage.keep(kept_values.kept_values(_compared(client, secret_history), readings))
     return usage
+
+
+def _undone_versions(secret_history: History) -> set[int]:
+    undone = {version.version for version in secret_history.versions if version.mark == "undone"}
+    canary = secret_history.canary
+    if canary and canary.state == "undone":
+        undone.add(canary.version)
+    return undone
 
 
 def _compared(client: Client, secret_history: History) -> History:
@@ -175,6 +186,9 @@ def _describe_older_versions(usage: Holders) -> str:
         evidence = f"all pods have version {usage.newest}, since {output.when(usage.since_ms)} at the latest{grounds}"
         return "\n".join([evidence, *_advise_on_revoking(usage)])
     lines = [f"an older value is still needed: {output.few(usage.needed, MAX_NAMES_SHOWN)}"] if usage.needed else []
+    if usage.with_undone:
+        pods = output.few(usage.with_undone, MAX_NAMES_SHOWN)
+        lines.append(f"an undone value is still loaded: {pods}; run this again once those pods are updated or replaced")
     lines += [f"not known: {output.few(usage.unknown, MAX_NAMES_SHOWN)}"] if usage.unknown else []
     if not lines and usage.since_ms is not None:
         lines = [f"all pods on Ready Kubernetes nodes have version {usage.newest}{grounds}"]
@@ -204,7 +218,26 @@ def _advise_on_revoking(usage: Holders) -> list[str]:
     ]
 
 
-def _describe_state(position: int, version: Version, secret_history: History) -> str:
+def _state_of_newest(client: Client, secret_history: History, local: bool) -> str:
+    """Return "current", or why pods do not get the newest version although it is in no canary."""
+    query = queries.GetQuery(consistency=options.consistency(local))
+    try:
+        secret = client.get(routes.GET_SECRET, secret_history.name, query).data
+    except ClientError:
+        return "newest"
+    if secret.version != secret_history.versions[0].version:
+        return "kept"  # it was replaced meanwhile
+    now_ms = int(time.time() * 1000)
+    if secret.has_expired(now_ms):
+        return "expired"
+    if secret.starts_after(now_ms):
+        return "not valid yet"
+    if secret.applying and secret.applying.released != secret.version:
+        return "waits for the applier"
+    return "current"
+
+
+def _describe_state(position: int, version: Version, secret_history: History, newest_state: str) -> str:
     """Return the STATE column for a version. `position` is its index in the history, where 0 is the newest."""
     if position == 0 and secret_history.deleted:
         return "undone, deleted" if version.mark == "undone" else "deleted"
@@ -214,7 +247,7 @@ def _describe_state(position: int, version: Version, secret_history: History) ->
         return "undone" if canary.state == "undone" else "canary"
     if position:  # an older version
         return mark or "kept"
-    return f"current, {mark}" if mark else "current"
+    return f"{newest_state}, {mark}" if mark else newest_state
 
 
 @parsing.command()

@@ -1,5 +1,6 @@
 """The history says who wrote each version and which fields it changed, without confirming a guess."""
 
+import asyncio
 import base64
 
 import pytest
@@ -187,6 +188,49 @@ async def test_a_restore_keeps_authors_if_the_level_stores_them(api, other, make
         await restored(older, backup)
         assert await authors(older) == [None, None]
         assert older.node.value(NAME) == {"value": b"settled"}
+
+
+async def restored_versions(api, path=PATH):
+    return [version["version"] for version in await oldest_first(api, path) if version.get("restored")]
+
+
+@pytest.mark.parametrize("has_saved_trial", [False, True])
+@pytest.mark.parametrize("meanwhile", ["put", "canary", "canary canary", "put canary", "put canary undo", "delete"])
+async def test_only_the_versions_that_restores_wrote_are_called_restored(api, has_saved_trial, meanwhile):
+    async def change(step):
+        await asyncio.sleep(0.002)  # no two writes have the same time
+        if step == "delete":
+            await api.call("DELETE", PATH)
+        elif step == "undo":
+            await api.call("POST", f"{PATH}/undo")
+        else:
+            await api.put(NAME, b"value %d" % api.node.store.get(NAME).version, canary=step == "canary")
+
+    await api.put(NAME, b"saved")
+    if has_saved_trial:
+        await change("canary")
+    backup = await filled(api)
+    expected = []
+    for _ in range(2):
+        for step in meanwhile.split():
+            await change(step)
+        before = api.node.store.get(NAME).version
+        await restored(api, backup, replace="true", only=NAME)
+        expected += range(before + 1, api.node.store.get(NAME).version + 1)
+    await change("put")
+    assert len(expected) >= 2
+    assert await restored_versions(api) == expected
+
+
+async def test_the_first_versions_in_another_store_are_called_restored(api, other):
+    await api.put(NAME, b"settled")
+    await api.put(NAME, b"on trial", canary=True)
+    await restored(other, await filled(api))
+    await asyncio.sleep(0.002)
+    await write(other, "PATCH", {"more": "1"})
+    assert await restored_versions(api) == []
+    assert await restored_versions(other) == [1, 2]
+    assert await restored_versions(other, "/v1/secrets/shop/n1") == [1]
 
 
 @pytest.mark.level(Level.PAUSES)

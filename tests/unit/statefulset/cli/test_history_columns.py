@@ -1,11 +1,17 @@
 """How `safe history` words authors and changes."""
 
+import json
+
 import pytest
 from msgspec import UNSET
 
 from node.model.answers import Author, FieldChanges, Version
 from node.tokens.reviews import User
 from statefulset.cli._history_columns import describe_author, describe_changes
+
+from .node_view import NAME, kubernetes
+
+__all__ = ["kubernetes"]  # fixtures
 
 
 @pytest.mark.parametrize(
@@ -51,3 +57,48 @@ def test_a_user_name_cannot_control_the_terminal(safe, server, monkeypatch):
     safe("put", "a/b", stdin=b"1")
     assert "user a?2J??b" in safe("history", "a/b").text
     assert safe("history", "a/b", "--json").text.isascii()
+
+
+@pytest.mark.parametrize(
+    ("base", "row"),
+    [(2, ("restored from a backup", "added password")), (0, ("user editor", "restored from a backup"))],
+)
+def test_the_changes_of_a_restore_do_not_stand_beside_the_author_in_the_backup(base, row):
+    changes = FieldChanges(base=base, added=("password",))
+    author = Author(kind="user", name="editor")
+    version = Version(version=3, created_ms=0, fields=(), author=author, changes=changes, restored=True)
+    assert (describe_author(version), describe_changes(version)) == row
+
+
+def test_many_fields_are_counted_and_json_names_them(safe):
+    fields = {f"SETTING_{number}": "ab" for number in range(30)}
+    for key in ("1", "22"):
+        safe("put", "a/b", "--from-json", "-", stdin=json.dumps(fields | {"KEY": key}).encode())
+    newest, first = safe("history", "a/b", "--no-headers").text.splitlines()
+    assert "changed KEY" in newest
+    assert "31 fields (62 bytes)" in newest
+    assert "added 31 fields" in first
+    assert "SETTING_" not in newest + first
+    assert "SETTING_29" in safe("history", "a/b", "--json").text
+
+
+def test_a_version_that_no_pod_can_get_is_not_current(safe):
+    safe("put", "a/b", stdin=b"1")
+    assert safe("history", "a/b").text.endswith("current\n")
+    safe("put", "a/b", "--not-before", "2d", stdin=b"2")
+    assert safe("history", "a/b", "--no-headers").text.splitlines()[0].endswith("not valid yet")
+    safe("put", "a/login", "--generate", "--applier", "a/applier")
+    assert safe("history", "a/login").text.endswith("waits for the applier\n")
+
+
+def test_an_undone_value_is_not_needed_but_its_pod_delays_the_verdict(safe, kubernetes):
+    assert safe("put", NAME, "--canary", stdin=b"wrong").code == 0
+    assert safe("rollout", "undo", NAME).code == 0
+    kubernetes.add(version=2)
+    text = safe("history", NAME, "--pods").text
+    assert "an undone value is still loaded: payments/web-0 has version 2" in text
+    assert "still needed" not in text
+    assert "you can revoke" not in text
+    older = json.loads(safe("history", NAME, "--pods", "--json").text)["older"]
+    assert not older["may_go"]
+    assert older["needed"] == []
