@@ -7,7 +7,8 @@ creates, for whatever reason, fills the vacancy. It is admitted by its UID, and 
 A release that needs a field which the version adds has pods that are *stuck* without it. The first pod must then be of
 that release, so a stuck pod is the one to make room.
 
-A workload that holds (_holds.py) and cannot spare a pod is restarted instead, if its rolling update keeps an old pod.
+A workload that holds (_holds.py) is restarted instead if its rolling update may lose no pod, which adds one. It is also
+restarted if it cannot spare a pod, and its rolling update keeps an old one.
 
 A paused canary has no time limits, and gives up a first pod only when that terminates, even after it has passed.
 
@@ -323,10 +324,10 @@ def _is_taken_away(pod: Pod, view: WorkloadView) -> bool:
 
 
 def _needs_restart(first: FirstPod, view: WorkloadView, idle_seconds: float) -> bool:
-    """Return whether a restart is to bring the first pod of a workload that holds, because no eviction can."""
+    """Return whether a restart is to bring the first pod of a workload that holds, instead of an eviction."""
     if view.replicas is None or not view.can_restart_safely or view.stuck or view.blocking:
         return False
-    if first.awaits_restart or view.replicas.obstacle is not None:
+    if first.awaits_restart or view.replicas.obstacle is not None or view.replicas.keeps_all_pods:
         return True
     return bool(view.ready) and not view.can_spare_pod and idle_seconds >= CALM_SECONDS
 

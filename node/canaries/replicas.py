@@ -38,6 +38,8 @@ class Replicas:
     """It is a StatefulSet that does not wait for its unready pods."""
     keeps_old_pod: bool = False
     """Its rolling update keeps an old pod until a new one is Ready."""
+    keeps_all_pods: bool = False
+    """Its rolling update adds a pod before it stops any."""
 
 
 @dataclass(frozen=True)
@@ -89,7 +91,10 @@ class ReplicaReader:
             for name in permitted:
                 found[name] = _within_budgets(from_spec[name].desired, _budgets_of(name, documents[name], budgets))
         for name in found.keys() & documents.keys():
-            found[name] = replace(found[name], keeps_old_pod=_keeps_old_pod(name, documents[name]))
+            step = rolling_update.first_step(name.split("/")[1], documents[name])
+            keeps_old_pod = step.stopped < step.replicas
+            keeps_all_pods = keeps_old_pod and not step.stopped
+            found[name] = replace(found[name], keeps_old_pod=keeps_old_pod, keeps_all_pods=keeps_all_pods)
             if "/StatefulSet/" in name and not waits_for_unready_pods("StatefulSet", documents[name]["spec"]):
                 found[name] = replace(found[name], is_unordered=True)
         return found
@@ -101,11 +106,6 @@ class ReplicaReader:
 
 def _namespace_of(workload: str) -> str:
     return workload.partition("/")[0]
-
-
-def _keeps_old_pod(name: str, workload: Document) -> bool:
-    step = rolling_update.first_step(name.split("/")[1], workload)
-    return step.stopped < step.replicas
 
 
 def _from_spec(name: str, workload: Document) -> Replicas:

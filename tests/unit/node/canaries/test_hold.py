@@ -73,7 +73,7 @@ def test_a_wrong_value_stops_at_the_held_pod(replicas: int, pause: bool) -> None
     team.shop.begin(pause)
     team.assert_stopped_at_held_pod()
     assert len(team.web.with_value) == 1
-    assert team.seconds <= 40
+    assert team.seconds <= 50
 
 
 @pytest.mark.parametrize("replicas", [1, 3])
@@ -240,7 +240,7 @@ def test_an_outage_in_the_last_step_is_ended_by_a_prompt_undo() -> None:
     team.shop.begin()
     team.shop.until(lambda: team.shop.record.trying.restart_stage == "all")
     team.web.answer = REJECTED
-    team.shop.run(8)
+    team.shop.run(12)
     assert REJECTED in team.shop.outcome
 
 
@@ -339,3 +339,21 @@ def test_a_pod_that_another_canary_has_left_held_does_not_excuse_its_workload(ha
     left.delete()
     assert REJECTED in team.shop.finish()
     assert not team.has_spread
+
+
+@pytest.mark.parametrize("answer", [REJECTED, ""], ids=["wrong", "right"])
+@pytest.mark.parametrize("pause", [False, True])
+@pytest.mark.parametrize("replicas", [2, 3])
+def test_a_hold_costs_no_serving_pod_if_the_update_may_lose_none(replicas: int, pause: bool, answer: str) -> None:
+    team = Team(replicas, answer=answer)
+    team.shop.begin(pause)
+    team.shop.run(30)
+    assert len(team.web.with_value) == 1
+    assert team.web.fewest_ready == replicas
+
+
+def test_a_pod_is_evicted_if_the_update_may_lose_one() -> None:
+    team = Team(4, answer=REJECTED)
+    team.shop.begin()
+    team.assert_stopped_at_held_pod()
+    assert team.web.restarted_at is None
