@@ -59,6 +59,8 @@ class ReportedFailures:
 
     def _is_explained(self, failure: Failure, now: float) -> bool:
         """Return whether an application fails only because it is starting or shutting down."""
+        if self._health.is_warming_up(failure.pod, now):
+            return True
         is_starting = failure.is_unreachable and self._health.may_be_starting(failure.pod, now)
         return is_starting or self._health.may_be_shutting_down(failure.pod, self._failing_since.get(failure.pod, now))
 

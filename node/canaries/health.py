@@ -144,6 +144,7 @@ class PodHealth:
         self._startup_seconds: dict[tuple[str, str], float] = {}  # of the slowest pod, by namespace and workload
         self._latest_holders: dict[str, str] = {}  # namespace/name -> the UID of the last holder with that name
         self._starting_at: dict[str, float] = {}  # namespace/name -> when it was last seen starting
+        self._counted_from: dict[str, float] = {}  # namespace/name of a held pod -> from when its failed checks count
         self._listing = Listing()
         """The pod list from the last `update`."""
         self._excused: Set[str] = frozenset()
@@ -198,6 +199,7 @@ class PodHealth:
                 key = pod.namespace, pod.workload
                 self._startup_seconds[key] = max(self._startup_seconds.get(key, 0.0), status.startup_seconds)
         self._note_starting(listed, canary.since_ms, now)
+        self._note_warming_up(listed)
         for pod, status in listed:
             if pod.uid in self._held:
                 self._latest_holders[pod.full_name] = pod.uid
@@ -233,6 +235,27 @@ class PodHealth:
         A pod without a readiness or startup probe is Ready at once, so it gets only RETRY_SECONDS.
         """
         return self._listing.is_pending or now - self._starting_at.get(pod, -math.inf) < RETRY_SECONDS
+
+    def _note_warming_up(self, listed: Iterable[tuple[Pod, Health]]) -> None:
+        """Record from when the failed checks of each held pod count, for `is_warming_up`."""
+        previous = self._counted_from
+        self._counted_from = {}
+        for pod, status in listed:
+            if not status.is_held:
+                continue
+            counted_from = math.inf
+            if status.passes_own_probes:
+                counted_from = min(previous.get(pod.full_name, math.inf), self._listing.began + status.check_seconds)
+            self._counted_from[pod.full_name] = counted_from
+
+    def is_warming_up(self, pod: str, now: float) -> bool:
+        """Whether a held pod (namespace/name) may fail its check only because its own containers were not ready.
+
+        A server can accept connections long before it answers, and only the kubelet can run every kind of probe. If
+        the containers never get ready, the limit for becoming Ready fails the pod.
+        """
+        known_at = now if self._listing.error else self._listing.began
+        return known_at < self._counted_from.get(pod, -math.inf)
 
     def may_be_shutting_down(self, name: str, failing_since: float) -> bool:
         """Whether a pod (namespace/name) that was restarted with the version may fail because it is being deleted.
@@ -376,9 +399,12 @@ class PodHealth:
         if status.ready:
             return self._judge_ready(pod, status, baseline)
         limit = self._startup_limit(pod, status) + status.hold_seconds
-        if self._listing.began - baseline.running_since >= limit:
-            return HolderState.FAILED, f"it started with this version, and was not Ready within {limit:.0f} s"
-        return HolderState.STARTING, ""
+        if self._listing.began - baseline.running_since < limit:
+            return HolderState.STARTING, ""
+        why = f"it started with this version, and was not Ready within {limit:.0f} s"
+        if status.closed_gate:
+            why += f"; its containers are ready, but its readiness gate {status.closed_gate} is closed"
+        return HolderState.FAILED, why
 
     def _judge_ready(self, pod: Pod, status: Health, baseline: _Baseline) -> tuple[HolderState, str]:
         """Judge a holder that is Ready. It is healthy once its sidecar has confirmed and its probes have had time to
@@ -431,10 +457,11 @@ class PodHealth:
         """Return the seconds that a pod may run without being Ready.
 
         That is a multiple of what the other pods of its workload needed, within limits. It is the maximum if that is
-        unknown or its containers have not all started, and never less than its probes allow.
+        unknown, its containers have not all started, or it waits for a readiness gate, which a load balancer can take
+        minutes to open. It is never less than its probes allow.
         """
         usual = self._startup_seconds.get((pod.namespace, pod.workload))
-        if usual is None or not status.containers_started:
+        if usual is None or not status.containers_started or status.closed_gate:
             return max(PROGRESS_TIMEOUT_SECONDS, status.allowed_startup_seconds)
         expected = min(PROGRESS_TIMEOUT_SECONDS, max(MIN_STARTUP_SECONDS, STARTUP_FACTOR * usual))
         return max(expected, status.allowed_startup_seconds)

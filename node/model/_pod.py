@@ -120,6 +120,10 @@ class Container(Part, frozen=True):
         return self.name == _GATE or self.is_injected_init or self.target is not None
 
 
+class ReadinessGate(Part, frozen=True):
+    condition_type: str = ""
+
+
 class Spec(Part, frozen=True):
     service_account_name: str = ""
     node_name: str = ""
@@ -128,6 +132,7 @@ class Spec(Part, frozen=True):
     termination_grace_period_seconds: _Seconds = 30
     init_containers: tuple[Container, ...] = ()
     containers: tuple[Container, ...] = ()
+    readiness_gates: tuple[ReadinessGate, ...] = ()
 
     @property
     def account(self) -> str:

@@ -6,11 +6,13 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from node.model import weight
 from node.model._pod import Container, ContainerStatus, Pod, Status, Terminated
 from node.model._timestamps import milliseconds
 from node.model.evidence import MAX_OBSERVATION_SECONDS
 from node.rotations import _probes
-from sidecar.settings.notify_rule import parse_verify
+from sidecar.notify.schedule import RECHECK_SECONDS
+from sidecar.settings.notify_rule import VerifyRule, parse_verify
 
 CRASH_LOOP_MS: Final = 600_000
 """A container that has run for this long is in no crash loop. The kubelet then resets its back-off."""
@@ -71,6 +73,12 @@ class Health:
     """Its sidecar has not let it become Ready yet. It counts as starting, like a pod with a closed readiness gate."""
     hold_seconds: float = 0.0
     """How long that check may take, once the application listens."""
+    passes_own_probes: bool = False
+    """The kubelet calls each of its containers ready, whatever the hold and its readiness gates say."""
+    check_seconds: float = 0.0
+    """For how long after that a failure of the check does not count."""
+    closed_gate: str = ""
+    """The readiness gate that alone keeps it from being Ready, if any."""
 
     def is_stable(self, wall_ms: int) -> bool:
         """Return whether it is ready, and not just between two crashes."""
@@ -98,9 +106,11 @@ def of(pod: Pod, probes: _probes.ProbeTimes) -> Health | None:
     readiness = status.condition("Ready")
     # A readiness gate is an extra condition that a pod declares. While one is false, the containers do not count as
     # ready.
-    gate_is_closed = readiness.reason == "ReadinessGatesNotReady" or pod.is_held
+    is_gated = readiness.reason == "ReadinessGatesNotReady"
     holding = [each for each in pod.spec.lasting_containers if each.has_hold]
-    containers_ready = bool(main_states) and all(each.ready for each in states) and not gate_is_closed
+    rules = [rule for rule in map(_verify_rule, holding) if rule is not None]
+    passes_own_probes = bool(main_states) and all(each.ready for each in states)
+    containers_ready = passes_own_probes and not is_gated and not pod.is_held
     ready = containers_ready and readiness.is_true
     changed_ms = readiness.changed_ms
     started = bool(main_states) and all(each.state.running for each in states)
@@ -128,7 +138,10 @@ def of(pod: Pod, probes: _probes.ProbeTimes) -> Health | None:
         is_sidecar_down=pod.is_sidecar_down,
         has_hold=bool(holding),
         is_held=pod.is_held,
-        hold_seconds=max(map(_verify_seconds, holding), default=0.0),
+        hold_seconds=max((rule.delay + rule.within + rule.timeout for rule in rules), default=0.0),
+        passes_own_probes=passes_own_probes,
+        check_seconds=max(map(_check_seconds, rules), default=0.0),
+        closed_gate=_closed_gate(pod) if is_gated else "",
     )
 
 
@@ -230,14 +243,23 @@ def _startup_seconds(states: Sequence[ContainerStatus], ready_ms: int) -> float 
     return max(0.0, (ready_ms - started_ms) / 1000) if started_ms and ready_ms else None
 
 
-def _verify_seconds(sidecar: Container) -> float:
-    """Return how long a sidecar's `verify` check may take to pass."""
+def _verify_rule(sidecar: Container) -> VerifyRule | None:
     text = next((variable.value for variable in sidecar.env if variable.name == "SAFE_VERIFY"), "")
     try:
-        rule = parse_verify(text, holds=True)
+        return parse_verify(text, holds=True)
     except ValueError:
-        return 0.0  # the sidecar refuses it too, and never starts
-    return 0.0 if rule is None else rule.delay + rule.within + rule.timeout
+        return None  # the sidecar refuses it too, and never starts
+
+
+def _check_seconds(rule: VerifyRule) -> float:
+    """Return `within`, or the time for one whole further check if that is longer."""
+    return max(rule.within, RECHECK_SECONDS + rule.timeout)
+
+
+def _closed_gate(pod: Pod) -> str:
+    gates = (gate.condition_type for gate in pod.spec.readiness_gates)
+    closed = (gate for gate in gates if not pod.status.condition(gate).is_true)
+    return weight.shortened(next(closed, ""))
 
 
 def _allowed_startup_seconds(container: Container) -> float:
