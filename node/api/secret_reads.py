@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from node.api import (
     _authorship,
-    _restored_versions,
     _version_changes,
     auth,
     context,
@@ -117,7 +116,7 @@ def history_of(api: AdminApi, record: Record) -> History:
     repeated = verdicts.repeated_versions(api, record)
     api.limits.charge(len(repeated) * len(record.sealed) // COMPARED_BYTES_PER_UNIT)
     rollbacks = repeats.rollbacks(record)
-    from_backups = _restored_versions.find(record)
+    from_backups = _authorship.restored_versions(record)
     versions = tuple(
         replace(
             views.version(version),

@@ -7,7 +7,6 @@ from typing import Final
 
 from node.model.answers import HIDDEN, Author, Version
 from statefulset import output
-from statefulset.cli import answers
 
 UNKNOWN: Final = "-"
 _MAX_NAMED: Final = 4
@@ -72,6 +71,6 @@ def _name_or_count(fields: Sequence[str]) -> str:
 
 def describe_fields(version: Version) -> str:
     if len(version.fields) <= _MAX_NAMED:
-        return answers.describe_fields(version)
+        return ", ".join(f"{field.name} ({output.size(field.size)})" for field in version.fields)
     total_bytes = sum(field.size for field in version.fields)
     return f"{len(version.fields)} fields ({output.size(total_bytes)})"
