@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import time
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 import click
@@ -14,6 +15,7 @@ from statefulset.cli.running import _process, _variables
 from statefulset.client.errors import ClientError, usage
 
 if TYPE_CHECKING:
+    from statefulset.client.connection import Connection
     from statefulset.client.http import Client
 
 _COMMAND_KEY: Final = "raftsafe.command"
@@ -63,8 +65,15 @@ def run(items: Sequence[str], namespace: str | None, timeout: float) -> None:
         raise usage("there is no command after --", _SEPARATOR_HINT)
     selection = _variables.select(items, namespace)
     with options.client(timeout) as client:
+        _note_cluster(client.connection)
         secrets = {name: _reveal_selected(client, name, selection) for name in selection.secrets}
     _process.become(command, _variables.assign(selection, secrets))
+
+
+def _note_cluster(connection: Connection) -> None:
+    """The same command takes test values while `safe dev` runs, and the kubeconfig's cluster once that has stopped."""
+    if connection.tunnel is not None:
+        output.note(f"note: the values come from the cluster of context {connection.tunnel.user.context}")
 
 
 def _reveal_selected(client: Client, name: str, selection: _variables.Selection) -> dict[str, bytes]:
@@ -89,4 +98,25 @@ def _reveal(client: Client, name: str, fields: Sequence[str]) -> dict[str, bytes
         values |= client.get(routes.VALUE, name, query).data.fields
     if first.waits_for_applier:
         output.note(f"note: version {first.version} of {name} waits for the applier, so its login may not work yet")
+    for caveat in _caveats(client, name, first.version):
+        output.note(f"note: version {first.version} of {name} {caveat}")
     return values
+
+
+def _caveats(client: Client, name: str, version: int) -> Iterator[str]:
+    """Yield the reasons why pods may have another value than this version's."""
+    try:
+        secret = client.get(routes.GET_SECRET, name).data
+    except ClientError as error:  # the value has arrived, so the program can start
+        yield f"may be on trial or outside its validity window, which could not be checked ({error.code})"
+        return
+    if secret.version != version:
+        yield "has just been replaced"
+        return
+    if secret.canary and secret.canary.state == "running":
+        yield "is on trial in a canary, and may be undone"
+    now_ms = int(time.time() * 1000)
+    if secret.has_expired(now_ms):
+        yield f"expired at {output.when(secret.end_ms)}, so pods do not get it"
+    elif secret.starts_after(now_ms):
+        yield f"is not valid before {output.when(secret.start_ms)}, so pods do not get it yet"

@@ -19,6 +19,7 @@ from statefulset.client.errors import REFUSED, ClientError
 # The exit codes of a shell, and of env(1).
 _CANNOT_RUN: Final = 126
 _NOT_FOUND: Final = 127
+_SHELL: Final = "/bin/sh"
 _IGNORED_BY_PYTHON: Final = (signal.SIGPIPE, signal.SIGXFSZ)
 """An ignored signal stays ignored after an exec. Without SIGPIPE, `program | head` may never end."""
 
@@ -30,11 +31,39 @@ def become(command: Sequence[str], variables: Mapping[str, bytes]) -> NoReturn:
     for number in _IGNORED_BY_PYTHON:
         signal.signal(number, signal.SIG_DFL)
     try:
-        os.execvpe(command[0], list(command), environment)  # noqa: S606 - the user's own command
+        _search_and_execute(command, environment)
     except OSError as error:
         for number in _IGNORED_BY_PYTHON:
             signal.signal(number, signal.SIG_IGN)
         raise _failure(error, variables) from None
+
+
+def _search_and_execute(command: Sequence[str], environment: dict[bytes, bytes]) -> NoReturn:
+    """Do what execvp(3) does. Python's own version passes over a script without `#!`. Raises OSError."""
+    program = command[0]
+    paths = [program]
+    if "/" not in program:
+        directories = os.fsdecode(environment.get(b"PATH", os.defpath)).split(os.pathsep)
+        paths = [os.path.join(directory or ".", program) for directory in directories]
+    failure: OSError = FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
+    for path in paths:
+        try:
+            os.execve(path, list(command), environment)  # noqa: S606 - the user's own command
+        except (FileNotFoundError, NotADirectoryError):
+            continue
+        except PermissionError as error:
+            failure = error  # a later directory may have one that can be run
+        except OSError as error:
+            if error.errno != errno.ENOEXEC or _is_binary(path):
+                raise
+            os.execve(_SHELL, [_SHELL, "--", path, *command[1:]], environment)  # noqa: S606
+    raise failure
+
+
+def _is_binary(path: str) -> bool:
+    """A shell must not interpret a program for another processor. Bash applies the same test."""
+    with open(path, "rb") as file:
+        return b"\0" in file.readline(80)
 
 
 def _callers_environment() -> dict[bytes, bytes]:

@@ -54,16 +54,33 @@ _TOOLS: Final = (
     # Desktops
     r"(GTK|GDK|GIO|GI|GST|QT|LIBGL|VK|DBUS|SYSTEMD)_.*",
 )
-_HARMLESS: Final = r".*_(TOKEN|PASSWORD|PASSPHRASE|SECRET|USER|USERNAME|API_KEY|PRIVATE_KEY)|NODE_ENV"
+_LOGINS: Final = (
+    r".*_(TOKEN|PASSWORD|PASSPHRASE|SECRET|USER|USERNAME|CLIENT_ID)"
+    r"|.*_(API|APP|ACCESS|SECRET|PRIVATE|ENC|ENCRYPTION)_KEY"
+)
 """Exceptions to _TOOLS. A login for a tool, such as NPM_TOKEN, is what a secret usually holds."""
+_SETTINGS: Final = (
+    # Switches, numbers and labels of runtimes and frameworks
+    r"PYTHON(UNBUFFERED|DONTWRITEBYTECODE|FAULTHANDLER|HASHSEED|UTF8)|FLASK_DEBUG|RUST_(LOG|BACKTRACE)",
+    r"NODE_(ENV|PORT|ID|NAME|NO_WARNINGS)|(NODE|PYTHON|RUBY|PHP|JAVA)_VERSION|DOTNET_(ENVIRONMENT|CLI_TELEMETRY_OPTOUT)",
+    r"PHP_(CLI_SERVER_WORKERS|MEMORY_LIMIT|MAX_EXECUTION_TIME|UPLOAD_MAX_FILESIZE|POST_MAX_SIZE)",
+    r"MIX_(ENV|APP_(NAME|URL)|PUSHER_(APP_CLUSTER|HOST|PORT|SCHEME))|GRPC_PORT|MALLOC_ARENA_MAX",
+    # Labels of a build
+    r"COMPOSE_PROJECT_NAME|DOCKER_BUILDKIT|GIT_(SHA|COMMIT|COMMIT_SHA|BRANCH|TAG)",
+    # A server's switch for the proxy in front of it.
+    r"(APP_|EXPRESS_|SERVER_)?(TRUST|TRUSTED|BEHIND)_PROXY",
+)
+"""Exceptions to both lists: names that are common in .env files, and choose no code, file, peer or trust."""
 
 
 def is_reserved(variable: str) -> bool:
     """Return whether the variable may be set only if the user has typed its name."""
     # curl reads http_proxy, zsh reads path, and npm accepts any case, and dashes.
     name = re.sub(r"[.-]", "_", variable.upper())
+    if any(re.fullmatch(pattern, name) for pattern in _SETTINGS):
+        return False
     if any(re.fullmatch(pattern, name) for pattern in _ALWAYS):
         return True
-    if re.fullmatch(_HARMLESS, name):
+    if re.fullmatch(_LOGINS, name):
         return False
     return any(re.fullmatch(pattern, name) for pattern in _TOOLS)

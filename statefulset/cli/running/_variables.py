@@ -1,7 +1,7 @@
 """Decides which field becomes which variable. Pure.
 
-The syntax and the names are those of `raftsafe.io/env`. A pod settles a collision by precedence, because it has to
-start unattended. Here a user can correct the command, so a collision is refused. No error contains a value.
+The syntax, the names and the precedence are those of `raftsafe.io/env` (sidecar/render/formats.py), with one exception:
+a field that the user has given another name leaves its usual one to any other field. No error contains a value.
 """
 
 from __future__ import annotations
@@ -80,20 +80,23 @@ def assign(selection: Selection, secrets: Secrets) -> dict[str, bytes]:
     """Return the value of each variable. Raises ClientError."""
     for secret in selection.secrets:
         check_default_field(selection, secret, secrets[secret].keys())
-    explicit = [item for item in selection.items if item.name]
-    implicit = list(_implicit(selection, secrets))
-    named_fields = {(item.secret, item.field) for item in explicit}
-    unnamed = [item for item in implicit if (item.secret, item.field) not in named_fields]
-    _refuse_reserved(unnamed)
+    chosen = _named(selection)
+    named_fields = {(item.secret, item.field) for item in chosen.values()}
+    whole = list(_from_whole_secrets(selection, secrets))
+    wildcards = list(_from_wildcards(selection, secrets))
 
-    chosen: dict[str, Variable] = {}
-    for item in (*explicit, *unnamed):
-        first = chosen.setdefault(item.name, item)
-        if first != item:
-            message = f"{_source(first)} and {_source(item)} would both set the variable {item.name}"
-            raise _refusal(message, f"rename one, as in '{_source(item)} as OTHER_NAME'")
+    # The writer of a secret has chosen the remaining names.
+    unnamed = [item for item in whole if (item.secret, item.field) not in named_fields and item.name not in chosen]
+    taken = {*chosen, *(item.name for item in unnamed)}
+    for item in wildcards:
+        if (item.secret, item.field) not in named_fields and item.name not in taken:
+            taken.add(item.name)
+            unnamed.append(item)
+    _refuse_unless_named(unnamed, taken)
+    chosen |= {item.name: item for item in unnamed}
 
     # As in a pod, a renamed field also keeps its usual name, unless that name is why it had to be renamed.
+    implicit = [*whole, *wildcards]
     for item in implicit:
         if item.name in chosen or is_reserved(item.name):
             continue
@@ -102,31 +105,84 @@ def assign(selection: Selection, secrets: Secrets) -> dict[str, bytes]:
     return {name: _value(item, secrets) for name, item in chosen.items()}
 
 
-def _implicit(selection: Selection, secrets: Secrets) -> Iterator[Variable]:
-    """Yield the variables whose names the writer of a secret has chosen."""
+def _named(selection: Selection) -> dict[str, Variable]:
+    """Return the variables whose names the user has typed. Raises ClientError if one is typed for two fields."""
+    named: dict[str, Variable] = {}
+    for item in selection.items:
+        if not item.name:
+            continue
+        first = named.setdefault(item.name, item)
+        if first != item:
+            message = f"{_source(first)} and {_source(item)} would both set the variable {item.name}"
+            raise _refusal(message, f"rename one, as in '{_source(item)} as OTHER_NAME'")
+    return named
+
+
+def _from_whole_secrets(selection: Selection, secrets: Secrets) -> Iterator[Variable]:
+    """Yield the variables of the secrets that are listed without a field."""
     whole = tuple(item.secret for item in selection.items if not item.field)
     rule = RenderRule("", render_rules.ENVIRON, whole)
-    for item in selection.items:
-        fields = sorted(secrets[item.secret])
-        if item.field == ALL_FIELDS:
-            yield from (Variable(item.secret, field, field) for field in fields)
-        elif not item.field:
-            for field in fields:
-                path = _keys.path(rule, item.secret, field, fields, selection.namespace)
-                yield Variable(item.secret, field, _keys.variable_name("_".join(path)))
+    for secret in whole:
+        fields = sorted(secrets[secret])
+        for field in fields:
+            path = _keys.path(rule, secret, field, fields, selection.namespace)
+            yield Variable(secret, field, _keys.variable_name("_".join(path)))
 
 
-def _refuse_reserved(items: Sequence[Variable]) -> None:
-    reserved = [item for item in items if is_reserved(item.name)]
-    if not reserved:
+def _from_wildcards(selection: Selection, secrets: Secrets) -> Iterator[Variable]:
+    """Yield the variables of each `SECRET:*` by precedence: the own namespace first, and then later before earlier."""
+    latest_first = [item.secret for item in reversed(selection.items) if item.field == ALL_FIELDS]
+    own = [secret for secret in latest_first if secret.startswith(f"{selection.namespace}/")]
+    foreign = [secret for secret in latest_first if secret not in own]
+    for secret in (*own, *foreign):
+        for field in sorted(secrets[secret]):
+            yield Variable(secret, field, field)
+
+
+def _refuse_unless_named(unnamed: Sequence[Variable], taken: Collection[str]) -> None:
+    """Raise ClientError if a name is reserved, or is that of two fields. Its hint has all that the command lacks."""
+    by_name: dict[str, list[Variable]] = {}
+    for item in unnamed:
+        by_name.setdefault(item.name, []).append(item)
+    reserved = [item for item in unnamed if is_reserved(item.name)]
+    problems = []
+    if reserved:
+        settings = ", ".join(f"{_source(item)} would set {item.name}" for item in reserved)
+        problems.append(f"{settings}, which can control what a program runs, trusts or contacts")
+    additions: list[Variable] = []
+    names_in_use = set(taken)
+    for name, items in by_name.items():
+        # Of http_proxy and HTTP_PROXY, the field that is spelled like the variable keeps it.
+        keeper, *others = sorted(items, key=lambda item: item.field != item.name)
+        if is_reserved(name):
+            additions.append(keeper)
+        for other in others:
+            problems.append(f"{_source(keeper)} and {_source(other)} would both set the variable {name}")
+            free_name = _free_name(other.field, names_in_use)
+            names_in_use.add(free_name)
+            additions.append(other._replace(name=free_name))
+    if not problems:
         return
-    settings = ", ".join(f"{_source(item)} would set {item.name}" for item in reserved)
-    first = reserved[0]
-    raise _refusal(
-        f"{settings}, which can control what a program runs, trusts or contacts",
-        f"select only the fields that you need, or, if you trust everyone who may write {first.secret}, "
-        f"add '{_source(first)} as {first.name}'",
-    )
+    hint = f"add `{' '.join(map(_as_argument, additions))}`"
+    if reserved:
+        writable = " and ".join(dict.fromkeys(item.secret for item in reserved))
+        hint = f"select only the fields that you need, or, if you trust everyone who may write {writable}, {hint}"
+    raise _refusal("; ".join(problems), hint)
+
+
+def _free_name(field: str, in_use: Collection[str]) -> str:
+    name = field
+    number = 1
+    while name in in_use:
+        number += 1
+        name = f"{field}_{number}"
+    return name
+
+
+def _as_argument(item: Variable) -> str:
+    if item.name == item.field:
+        return f"'{_source(item)}'"
+    return f"'{_source(item)} as {item.name}'"
 
 
 def _value(item: Variable, secrets: Secrets) -> bytes:

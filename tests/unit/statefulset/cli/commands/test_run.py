@@ -93,3 +93,26 @@ def test_renaming_a_secret_with_named_fields_asks_for_the_field(safe, others):
     assert done.text == ""
     assert "shop/db has no field named value, which `as KEY` takes by default" in done.error
     assert "'shop/db:FIELD as KEY'; its fields are: password, user" in done.error
+
+
+def test_a_script_without_a_first_line_runs_in_the_shell_but_a_foreign_binary_does_not(safe, tmp_path):
+    for name, content in (("start", b'echo "$user $1"\n'), ("foreign", b"\x7fELF\0\necho started\n")):
+        (tmp_path / name).write_bytes(content)
+        (tmp_path / name).chmod(0o755)
+    safe.env["PATH"] += f":{tmp_path}"
+    for program in ("start", str(tmp_path / "start")):
+        assert safe("run", "shop/db:user", "--", program, "a b").text == "app a b\n"
+    foreign = safe("run", "shop/db:user", "--", "foreign")
+    assert foreign.code == 126
+    assert foreign.text == ""
+
+
+@pytest.mark.parametrize(
+    ("options", "note"), [(["--canary"], "is on trial"), (["--not-before", "2d"], "is not valid before")]
+)
+def test_a_value_that_pods_do_not_have_gets_a_note(safe, options, note):
+    assert safe("put", "shop/key", "--for", "shop/web", stdin=b"old").code == 0
+    assert safe("put", "shop/key", *options, stdin=b"new").code == 0
+    done = safe("run", "shop/key", "--", "printenv", "KEY")
+    assert done.text == "new\n"
+    assert done.error.startswith(f"note: version 2 of shop/key {note}")
