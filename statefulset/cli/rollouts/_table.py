@@ -49,7 +49,8 @@ def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
 def _with_hold(why: str, pod: Standing) -> str:
     """Add that `hold=yes` keeps the pod unready, and the answer of `verify` unless the row has it already."""
     hold = "held, and so not Ready" if pod.held_version else "held for another secret, and so not Ready"
-    if pod.held not in why:
+    # With an undone or replaced version, the pod only waits for its restart, and the answer no longer matters.
+    if pod.held not in why and not _may_use_old_version(pod):
         hold += f": {pod.held}"
     return f"{why}; {hold}" if why else hold
 

@@ -248,6 +248,13 @@ def test_a_held_pod_is_named_with_its_answer(wait):
     assert row.endswith(f"started in the canary; held, and so not Ready: {answer}")
 
 
+def test_a_held_pod_with_an_earlier_version_does_not_repeat_its_answer(wait):
+    held = replace(new("web-d"), started_on_trial=False, in_use=1, held="the answer was 500", held_version=1)
+    _, status = wait([first_pod([*KEPT, held], "starting")], "--timeout", "1")
+    (row,) = (line for line in status if line.startswith("shop/web-d"))
+    assert row.endswith("until it is replaced; held, and so not Ready")
+
+
 def test_a_wave_is_told_while_a_verified_pod_is_observed(wait):
     pods = [replace(new("web-d"), verified=True), pod("cache-0", 2, in_canary=True)]
     _, story = wait([first_pod(pods, "observed", 80), EVERYWHERE])
