@@ -93,6 +93,12 @@ def dev_folder(env: Mapping[str, str], uid: int, shm: Path = SHM) -> Path:
     return Path(env.get(MEMORY_VARIABLE) or shm) / f"raftsafe-dev-{uid}"
 
 
+def is_dev(connection: Connection, env: Mapping[str, str], uid: int) -> bool:
+    """Return whether the connection is to this user's `safe dev`. With --dir, only its tokens are in its directory."""
+    folder = dev_folder(env, uid)
+    return any(file is not None and file.is_relative_to(folder) for file in (connection.ca_file, connection.token_file))
+
+
 def _dev_is_stopped(folder: Path) -> bool:
     """Return whether no `safe dev` is running: its directory is missing, or was left behind by a killed process.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Container, Sequence
 from typing import TYPE_CHECKING, Final
 
@@ -38,19 +39,24 @@ def _change_each(
     """Send a change for each name, print `describe(response)` for it, and return the exit code.
 
     A refusal does not stop the remaining changes, but any other error does. The error codes in `ignored` count as
-    success. If the change `withdraws` a secret, the pods that lose it are named.
+    success. If the change `withdraws` a secret, the pods and workloads that lose it are named.
     """
-    from statefulset.cli.usage._losses import Losses  # slow to import
+    from statefulset.cli.usage._losses import Loss, Losses  # slow to import
 
+    names_losses = withdraws and not as_json
+    if names_losses:
+        _warn_of_use_by_store(names)
     exit_code = DONE
     output_error = None
+    lost = []
     with options.client(timeout) as client, Losses(client.connection) as losses:
         for number, name in enumerate(names, start=1):
             try:
-                loss = losses.describe(name) if withdraws and not as_json else ""
+                loss = losses.look_up(name) if names_losses else Loss()
                 answer = send(client, name)
-                if loss:
-                    output.note(loss)
+                lost.append(loss)
+                if loss.warning:
+                    output.note(loss.warning)
                 cluster_notes.warn_of_reverts(client, [name])
                 answers.show(answer, as_json, describe(answer))
             except output.OutputLostError as error:  # `| head` must not decide which secrets are changed
@@ -63,17 +69,43 @@ def _change_each(
                 if len(names) == 1:
                     raise
                 exit_code = error.exit_code
-                remaining = names[number:]
-                if name not in error.message:
-                    error.message = f"{name}: {error.message}"
-                if exit_code != REFUSED and remaining:
-                    error.message += f"; not attempted: {output.few(remaining, MAX_NAMES_SHOWN)}"
-                printing.print_error(error, as_json=as_json, name=name)
+                _print_error(error, name, names[number:], as_json)
                 if exit_code != REFUSED:
                     break
+        for line in losses.describe_workloads(lost, timeout):
+            output.note(line)
     if output_error is not None and exit_code == DONE:
         raise output_error
     return exit_code
+
+
+def _print_error(error: ClientError, name: str, remaining: Sequence[str], as_json: bool) -> None:
+    if name not in error.message:
+        error.message = f"{name}: {error.message}"
+    if error.exit_code != REFUSED and remaining:
+        error.message += f"; not attempted: {output.few(remaining, MAX_NAMES_SHOWN)}"
+    printing.print_error(error, as_json=as_json, name=name)
+
+
+def _warn_of_use_by_store(names: Sequence[str]) -> None:
+    from statefulset.cli.usage._losses import describe_use_by_store  # slow to import
+
+    for warning in filter(None, map(describe_use_by_store, names)):
+        output.note(warning)
+
+
+def _warn_before_question(names: Sequence[str], timeout: float) -> None:
+    """Name everything that would lose these secrets, while the user can still decline."""
+    from statefulset.cli.usage._losses import Losses  # slow to import
+
+    _warn_of_use_by_store(names)
+    with options.client(timeout) as client, Losses(client.connection) as losses:
+        found = [losses.look_up(name) for name in names]
+        for loss in found:
+            if loss.warning:
+                output.note(loss.warning)
+        for line in losses.describe_workloads(found, timeout):
+            output.note(line)
 
 
 def _version_query(names: Sequence[str], if_version: int | None) -> queries.DeleteQuery:
@@ -155,6 +187,8 @@ def purge(
     """
     query = _version_query(names, if_version)
     if not yes:
+        if sys.stdin is not None and sys.stdin.isatty():  # otherwise there is no question, but an error
+            _warn_before_question(names, timeout)
         question = f"Permanently remove {', '.join(names)} and all {'its' if len(names) == 1 else 'their'} versions?"
         options.confirm(question, "purging cannot be undone", "nothing was sent")
     return _change_each(
@@ -164,5 +198,5 @@ def purge(
         as_json,
         timeout,
         ("not_found",) if ignore_not_found else (),
-        withdraws=True,
+        withdraws=yes,  # otherwise the losses were named before the question
     )

@@ -183,7 +183,8 @@ def list_(
     """List secrets with version, age and grants, sorted by name. Values are never shown.
 
     For --unused, a CronJob or a workload with no replicas counts as a use. If a secret may have a user that you cannot
-    see, it is not listed, and a note says why (`unknown` in --json).
+    see, it is not listed, and a note says why (`unknown` in --json). Custom kinds that you may not list are only named
+    in a note (`unchecked_kinds`).
     """
     if unused and local:
         raise usage("--unused cannot be combined with --local", "an outdated copy may lack the grant to a workload")
@@ -211,7 +212,8 @@ def _print_unused(client: Client, secrets: Sequence[Secret], limit: int | None, 
 
     survey = _unused.survey(client, secrets)
     unknown = [{"name": name, "why": why} for name, why in survey.unknown.items()]
-    _print_page(survey.unused, limit, as_json, "no secret is known to be unused", unknown=unknown)
+    if_empty = "no secret is known to be unused"
+    _print_page(survey.unused, limit, as_json, if_empty, unknown=unknown, unchecked_kinds=survey.unchecked_kinds)
     if not as_json:
         for line in survey.notes():
             output.note(line)

@@ -30,6 +30,8 @@ class Kind:
     resource: Resource
     name: str
     """As kubectl takes it, such as scaledjobs.keda.sh."""
+    singular: str
+    """As in a manifest, such as ScaledJob."""
     is_namespaced: bool = True
     is_custom: bool = False
 
@@ -61,7 +63,13 @@ def _served(session: Session, api_version: str) -> list[Kind]:
     group = api_version.partition("/")[0]
     document = session.get(kube_paths.root(api_version)) or {}
     return [
-        Kind(Resource(api_version, each["name"]), f"{each['name']}.{group}", each["namespaced"], is_custom=True)
+        Kind(
+            Resource(api_version, each["name"]),
+            f"{each['name']}.{group}",
+            each.get("kind") or each["name"],
+            each["namespaced"],
+            is_custom=True,
+        )
         for each in document.get("resources") or ()
         if "list" in (each.get("verbs") or ())
     ]

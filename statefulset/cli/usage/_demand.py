@@ -7,6 +7,7 @@ it names even if the grant or `raftsafe.io/inject` is missing.
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
@@ -25,43 +26,53 @@ _QUOTED: Final = re.compile(r"""(?<=["'])[a-z0-9./-]+(?=["'])""")
 
 
 class Demand:
-    """What all the objects that were added ask for. `store` is the store's namespace."""
+    """Which of the objects that were added ask for what. `store` is the store's namespace.
+
+    A *user* is the workload that such an object belongs to, in words, such as "CronJob shop/nightly".
+    """
 
     def __init__(self, store: str) -> None:
         self._store = store
-        self._named: set[str] = set()
-        self._taken_grants: set[str] = set()
-        """The grants that match a pod which gets everything that it is granted."""
-        self._taking_namespaces: set[str] = set()
-        """The namespaces that have such a pod with an unknown service account."""
+        self._by_name: dict[str, set[str]] = defaultdict(set)
+        self._by_grant: dict[str, set[str]] = defaultdict(set)
+        """The users that get everything that they are granted, by each grant that matches them."""
+        self._by_namespace: dict[str, set[str]] = defaultdict(set)
+        """Those of them whose service account is unknown."""
 
     def includes(self, secret: Secret) -> bool:
-        if secret.name in self._named or not self._taken_grants.isdisjoint(secret.grants):
-            return True
-        return any(grant.partition("/")[0] in self._taking_namespaces for grant in secret.grants)
+        return bool(self.users(secret))
 
-    def add(self, resource: Document) -> None:
+    def users(self, secret: Secret) -> set[str]:
+        found = set(self._by_name.get(secret.name, ()))
+        for grant in secret.grants:
+            found.update(self._by_grant.get(grant, ()))
+            found.update(self._by_namespace.get(grant.partition("/")[0], ()))
+        return found
+
+    def add(self, resource: Document, kind: str = "Pod") -> None:
         """Add a pod, or one of Kubernetes' own workloads."""
         namespace = resource["metadata"]["namespace"]
+        user = _user(resource, kind)
         for template in _templates(resource):
-            self._add_template(template, namespace, default_account="default")
+            self._add_template(template, namespace, user, default_account="default")
 
-    def add_custom(self, resource: Document, namespaces: Collection[str]) -> None:
+    def add_custom(self, resource: Document, namespaces: Collection[str], kind: str = "") -> None:
         """Add a custom resource, whose pods run in one of these namespaces.
 
         Its operator may choose their service account, and may copy the resource's own annotations to them.
         """
         for template in _templates(resource, is_custom=True):
             for namespace in namespaces:
-                self._add_template(template, namespace, default_account="")
+                self._add_template(template, namespace, _user(resource, kind), default_account="")
 
-    def _add_template(self, template: Document, namespace: str, *, default_account: str) -> None:
+    def _add_template(self, template: Document, namespace: str, user: str, *, default_account: str) -> None:
         pod = decode(template)
         sidecars = specs.environments(pod, self._store)
         named, is_limited = _from_annotations(template, pod.metadata.annotations, namespace)
         for environment in sidecars:
             named.update(_from_settings(environment))
-        self._named |= names.qualified(named, namespace)
+        for name in names.qualified(named, namespace):
+            self._by_name[name].add(user)
 
         if sidecars:
             takes_all = any(not environment.get("SAFE_SECRETS") for environment in sidecars)
@@ -72,9 +83,21 @@ class Demand:
         account = spec.get("serviceAccountName") or spec.get("serviceAccount") or default_account
         # In a custom resource, the account can be a placeholder, such as {{inputs.account}}.
         if takes_all and kube_paths.is_object_name(str(account)):
-            self._taken_grants |= {f"{namespace}/{account}", f"{namespace}/*", f"*/{account}", "*/*"}
+            for grant in (f"{namespace}/{account}", f"{namespace}/*", f"*/{account}", "*/*"):
+                self._by_grant[grant].add(user)
         elif takes_all:
-            self._taking_namespaces |= {namespace, "*"}
+            self._by_namespace[namespace].add(user)
+            self._by_namespace["*"].add(user)
+
+
+def _user(resource: Document, kind: str) -> str:
+    """Name the workload of an object, so that a Deployment and its pods count as one."""
+    metadata = decode({"metadata": resource.get("metadata") or {}}).metadata
+    name = metadata.name
+    if metadata.controller is not None:
+        kind = metadata.workload.kind
+        name = metadata.workload.name
+    return f"{kind} {metadata.namespace}/{name}" if metadata.namespace else f"{kind} {name}"
 
 
 def _templates(resource: Document, *, is_custom: bool = False) -> Iterator[Document]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -12,14 +11,13 @@ from node.model import routes
 from node.model.answers import Secret
 from statefulset import output
 from statefulset.cli.usage import _workloads
-from statefulset.cli.usage._demand import Demand
-from statefulset.client import discovery, merge
+from statefulset.client import merge
 from statefulset.client.errors import UNAVAILABLE, ClientError
+from statefulset.installation import BOOKKEEPING_SECRETS
 from statefulset.kube.errors import UnavailableError
 from statefulset.rollouts import rollouts
 
 if TYPE_CHECKING:
-    from statefulset.client.connection import Connection
     from statefulset.client.http import Client
 
 _MAX_NAMED: Final = 10
@@ -36,6 +34,7 @@ class Survey:
     unused: list[Secret] = field(default_factory=list)
     unknown: dict[str, str] = field(default_factory=dict)
     """For each secret that may have a user who could not be seen, the reason."""
+    unchecked_kinds: list[str] = field(default_factory=list)
 
     def notes(self) -> list[str]:
         by_reason: dict[str, list[str]] = {}
@@ -45,6 +44,8 @@ class Survey:
             f"note: it is unknown whether anything uses {output.few(names, _MAX_NAMED)}: {reason}"
             for reason, names in by_reason.items()
         ]
+        if self.unused and self.unchecked_kinds:
+            lines.append(_workloads.describe_unchecked(self.unchecked_kinds))
         if self.unused:
             lines.append(_BLIND_SPOTS)
         return lines
@@ -52,55 +53,35 @@ class Survey:
 
 def survey(client: Client, secrets: Sequence[Secret]) -> Survey:
     """Raises ClientError if the store or the API server is unavailable."""
-    # A secret with an applier is the only record of a login in another system, even while no applier runs.
-    candidates = [secret for secret in secrets if not secret.deleted and not secret.applier]
-    result = Survey()
+    candidates = [secret for secret in secrets if _is_only_for_workloads(secret)]
     if not candidates:
-        return result
-    demand, unseen = _read_workloads(client.connection, candidates)
+        return Survey()
+    try:
+        workloads = _workloads.read(client.connection, candidates)
+    except UnavailableError as error:
+        message = f"the workloads cannot be listed: {error}"
+        raise ClientError(message, code="unavailable", exit_code=UNAVAILABLE, hint="try again") from None
+    result = Survey(unchecked_kinds=workloads.unchecked_kinds)
     holders = _Holders(client)
     for secret in candidates:
-        if demand.includes(secret):
+        if workloads.demand.includes(secret):
             continue
         is_held, why_unknown = holders.look_up(secret.name)
         if is_held:
             continue
-        gaps = [unseen[namespace] for namespace in sorted(_namespaces(secret)) if namespace in unseen]
+        gaps = workloads.gaps(secret)
         if why_unknown:
             gaps.append(why_unknown)
         if gaps:
-            result.unknown[secret.name] = "; ".join(dict.fromkeys(gaps))
+            result.unknown[secret.name] = "; ".join(gaps)
         else:
             result.unused.append(secret)
     return result
 
 
-def _namespaces(secret: Secret) -> set[str]:
-    """Return the namespaces that must be seen before a secret is called unused."""
-    return {name.partition("/")[0] for name in (secret.name, *secret.grants)}
-
-
-def _read_workloads(connection: Connection, secrets: Sequence[Secret]) -> tuple[Demand, dict[str, str]]:
-    """Return what workloads ask for, and for each namespace that was not seen in full, the reason."""
-    namespaces = {namespace for secret in secrets for namespace in _namespaces(secret)}
-    tunnel = connection.tunnel
-    if tunnel is None and _is_dev(connection):
-        return Demand(""), {}
-    if tunnel is None:
-        return Demand(""), dict.fromkeys(namespaces, "workloads can be listed only through a kubeconfig")
-    demand = Demand(tunnel.namespace)
-    try:
-        unseen = _workloads.read(tunnel.user.session, namespaces, demand)
-    except UnavailableError as error:
-        message = f"the workloads cannot be listed: {error}"
-        raise ClientError(message, code="unavailable", exit_code=UNAVAILABLE, hint="try again") from None
-    return demand, unseen
-
-
-def _is_dev(connection: Connection) -> bool:
-    """`safe dev` has no workloads apart from its sidecars."""
-    folder = discovery.dev_folder(os.environ, os.getuid())
-    return connection.ca_file is not None and connection.ca_file.is_relative_to(folder)
+def _is_only_for_workloads(secret: Secret) -> bool:
+    # A secret with an applier is the only record of a login in another system, even while no applier runs.
+    return not secret.deleted and not secret.applier and secret.name not in BOOKKEEPING_SECRETS
 
 
 class _Holders:

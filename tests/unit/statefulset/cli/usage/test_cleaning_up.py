@@ -3,8 +3,16 @@
 from __future__ import annotations
 
 import json
+import os
+import pty
+import shutil
+import subprocess
+import sys
 
 import pytest
+
+from statefulset.client import discovery
+from statefulset.installation import BOOKKEEPING_SECRETS, RECOVERY_KEY
 
 from .....fakes.installation import EVERYTHING, placed
 from ....node.api.rig import ADMIN
@@ -106,8 +114,9 @@ def test_a_team_reads_its_own_custom_resources_and_hears_of_forbidden_ones(safe,
     assert safe("list", "--unused", "-o", "name").text == "shop/globals\n"
     add_custom(api, "example.org/v1", "globals", namespace="")
     done = safe("list", "--unused")
-    assert done.text == ""
-    assert "uses shop/globals: you may not list globals.example.org" in done.error
+    assert "shop/globals" in done.text
+    assert "were not checked: globals.example.org" in done.error
+    assert json.loads(safe("list", "--unused", "--json").text)["unchecked_kinds"] == ["globals.example.org"]
 
 
 def test_a_team_needs_no_permission_for_the_whole_store(safe, server):
@@ -137,6 +146,70 @@ def test_a_deletion_names_the_pods_that_lose_the_secret(safe, server, command):
     assert done.error == "warning: 2 pods lose payments/db: payments/api-1, payments/api-2\n"
     assert done.text == "payments/db\npayments/spare\n"
     assert safe("get", "payments/db", "--reveal").code == 1
+
+
+@pytest.mark.parametrize("command", ["delete", "purge --yes"])
+def test_a_deletion_names_the_workloads_that_have_no_pod(safe, api, command):
+    store(safe, {"shop/db": "shop/web", "shop/tasks": "shop/web", "shop/spare": "shop/web"})
+    add_idle(api, "cronjobs", "db")
+    add_idle(api, "deployments", "db")
+    add_custom(api, "example.com/v1", "tasks")
+    done = safe(*command.split(), "shop/db", "shop/tasks", "shop/spare")
+    assert done.error.splitlines() == [
+        "warning: 2 workloads ask for shop/db: CronJob shop/a, Deployment shop/a",
+        "warning: 1 workload asks for shop/tasks: tasks shop/a",
+    ]
+
+
+def test_a_deletion_succeeds_although_the_workloads_cannot_be_listed(safe, api):
+    store(safe, {"shop/db": "shop/web"})
+    api.broken_paths = {"/apis/batch/v1/cronjobs"}
+    done = safe("delete", "shop/db")
+    assert done.code == 0
+    assert "it is unknown which workloads ask for shop/db" in done.error
+
+
+def test_a_purge_names_all_uses_before_its_question(safe, api, server):
+    store(safe, {"payments/db": "payments/api", RECOVERY_KEY: "shop/web"})
+    server.node.sidecars.add("api-1", {"payments/db": 1})
+    add_idle(api, "cronjobs", "payments/db")
+    keyboard, terminal = pty.openpty()
+    os.write(keyboard, b"n\n")
+    command = [sys.executable, "-m", "statefulset.cli", "purge", "payments/db", RECOVERY_KEY]
+    done = subprocess.run(
+        command, stdin=terminal, env=safe.env, capture_output=True, text=True, timeout=60, check=False
+    )
+    os.close(keyboard)
+    os.close(terminal)
+    before, _ = done.stderr.split("Permanently remove")
+    assert "payments/api-1" in before
+    assert "CronJob shop/a" in before
+    assert "no backup can be saved" in before
+    assert safe("get", "payments/db").code == 0
+
+
+@pytest.mark.parametrize("name", BOOKKEEPING_SECRETS)
+def test_the_secrets_of_the_store_are_in_use(safe, name):
+    store(safe, {name: "shop/web", "raftsafe/other": "shop/web"})
+    assert safe("list", "--unused", "-o", "name").text == "raftsafe/other\n"
+    assert safe("delete", name).error.startswith(f"warning: {name} is the store's")
+
+
+def test_safe_dev_has_no_workloads_also_if_its_ca_is_kept_elsewhere(server, make_safe, tmp_path):
+    direct = make_safe(server.url)
+    store(direct, {"shop/db": "shop/web"})
+    direct.env[discovery.MEMORY_VARIABLE] = str(tmp_path)
+    folder = discovery.dev_folder(direct.env, os.getuid())
+    folder.mkdir()
+    direct.env["SAFE_TOKEN_FILE"] = shutil.copy(direct.env["SAFE_TOKEN_FILE"], str(folder))
+    assert direct("list", "--unused", "-o", "name").text == "shop/db\n"
+
+
+def test_run_says_that_its_values_come_from_a_cluster(safe):
+    store(safe, {"shop/db": "shop/web"})
+    done = safe("run", "shop/db", "--", "printenv", "DB")
+    assert done.text == "x\n"
+    assert done.error.startswith("note: the values come from the cluster of context ")
 
 
 def test_sidecars_leaves_out_deleted_pods_and_marks_empty_ones(safe, api, server):
