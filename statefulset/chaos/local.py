@@ -20,9 +20,9 @@ from node.model import routes
 from statefulset.chaos import assignments, reader
 from statefulset.chaos.links import LinkedCluster
 from statefulset.chaos.logs import ReaderLog, json_lines, reader_logs
-from statefulset.chaos.plan import Kill, RunSettings, cuts
+from statefulset.chaos.plan import Kill, LeaderAim, RunSettings, cuts
 from statefulset.chaos.schedule import scheduled
-from statefulset.chaos.verdict import RunRecord
+from statefulset.chaos.verdict import RunRecord, leader_of
 from statefulset.chaos.writer import WRITE_TIMEOUT_SECONDS, make_writers, versions
 from statefulset.dev import programs
 from statefulset.dev.harness import DevCluster, Options
@@ -101,8 +101,11 @@ class _LocalRun:
         for writer in self._writers:
             writer.start()
         try:
-            for kill in scheduled(kills, self._settings.duration):
-                self._record.note_leader(self._cluster.ask(routes.STATUS).values(), kill.pods)
+            aim = LeaderAim()
+            for planned in scheduled(kills, self._settings.duration):
+                statuses = self._cluster.ask(routes.STATUS).values()
+                kill = aim.adapt(planned, leader_of(statuses))
+                self._record.note_leader(statuses, kill.pods)
                 (self._partition if self._settings.part else self._kill)(kill)
         finally:
             for writer in self._writers:

@@ -1,7 +1,8 @@
 """Plan which pods to kill and when. A seed determines the plan, so that a run can be repeated.
 
 A round is a random choice of `percentage` percent of the store's pods. They are killed at once if the sequence is
-`parallel`, and one in each interval if it is `serial`.
+`parallel`, and one in each interval if it is `serial`. No seed decides which pod leads, so `LeaderAim` adapts the plan
+during the run.
 
 The terms duration, interval, force, percentage and sequence are those of the pod-delete experiment of LitmusChaos:
 https://litmuschaos.github.io/litmus/experiments/categories/pods/pod-delete/
@@ -63,6 +64,26 @@ class RunSettings:
     def kills(self) -> tuple[Kill, ...]:
         """Return the plan for these options. Raise PlanError."""
         return plan(pod_names(self.nodes), self.duration, self.interval, self.percentage, self.sequence, self.seed)
+
+
+class LeaderAim:
+    """Makes a run lose a leader, which random kills often miss.
+
+    If the first kill at which the leader is known spares it, the leader and one of the kill's pods trade places in the
+    rest of the plan. So the times and sizes of the kills stay, and a serial round still takes each of its pods once.
+    """
+
+    def __init__(self) -> None:
+        self._has_aimed = False
+        self._traded: dict[str, str] = {}
+
+    def adapt(self, kill: Kill, leader: str | None) -> Kill:
+        """Return the kill to carry out instead of the next planned one. `leader` is None if it is unknown."""
+        if leader is not None and not self._has_aimed:
+            self._has_aimed = True
+            if leader not in kill.pods:
+                self._traded = {kill.pods[0]: leader, leader: kill.pods[0]}
+        return Kill(kill.at, tuple(sorted(self._traded.get(pod, pod) for pod in kill.pods)))
 
 
 def cuts(seed: int) -> Iterator[tuple[str, bool, bool]]:

@@ -24,11 +24,11 @@ from statefulset import DOCS, output
 from statefulset.chaos import assignments, permissions, resources, target
 from statefulset.chaos.logs import ReaderLog, WriterLog, has_gap, reader_logs, writer_log
 from statefulset.chaos.namespace import RunNamespace, until
-from statefulset.chaos.plan import Kill, RunSettings
+from statefulset.chaos.plan import Kill, LeaderAim, RunSettings
 from statefulset.chaos.resources import WRITER, Workspace
 from statefulset.chaos.schedule import scheduled
 from statefulset.chaos.target import StoreTarget, TargetError
-from statefulset.chaos.verdict import RunRecord
+from statefulset.chaos.verdict import RunRecord, leader_of
 from statefulset.chaos.writer import WRITE_TIMEOUT_SECONDS, versions
 from statefulset.client import merge, tunnel
 from statefulset.client.connection import ClusterOptions
@@ -111,6 +111,7 @@ class ClusterRun:
         """The options for connecting to the store as the writer's service account."""
         self._as_user = ClusterOptions(user.context, store.namespace, explicit=True)
         self._may_see_leader = False
+        self._aim = LeaderAim()
         self._namespace = RunNamespace(user.api, workspace)
         self._pods = kube_paths.PODS.within(store.namespace)
         """The API path of the store's pods."""
@@ -272,14 +273,16 @@ class ClusterRun:
             ]
         return problems
 
-    def _kill(self, kill: Kill) -> bool:
+    def _kill(self, planned: Kill) -> bool:
         """Delete the pods of one round, and return whether all store nodes became ready again."""
         if missing := until(self._watch_nodes, API_TIMEOUT_SECONDS):
             self._record.problems.append(f"the pods cannot be inspected: {missing}")
             return False
+        statuses = self._statuses()
+        kill = self._aim.adapt(planned, leader_of(statuses))
         uids = {name: uid for name, (uid, _) in self._nodes_seen.items() if name in kill.pods}
         self._progress(f"deleting {', '.join(kill.pods)}{' by force' if self._settings.force else ''}")
-        self._record.note_leader(self._statuses(), kill.pods)
+        self._record.note_leader(statuses, kill.pods)
         self._record.kills.append((self._now(), kill.pods))
         grace = FORCED_GRACE_PERIOD_SECONDS if self._settings.force else None
         for name, uid in uids.items():

@@ -17,6 +17,25 @@ from statefulset.chaos.verdict import Report, RunRecord
 MAX_PRINTED_VIOLATIONS: Final = 12
 HEAD: Final = ("PHASE", "SECONDS", "WRITES", "SLOWEST WRITE", "LAG P99", "LAG WORST")
 _LEADER_LABELS: Final = {True: " (hit the leader)", False: " (followers only)", None: ""}
+_FIGURE_LABELS: Final = {
+    "seconds": "duration",
+    "kills": "faults",
+    "kills_planned": "faults planned",
+    "leaders_lost": "leaders lost",
+    "writes_acknowledged": "writes acknowledged",
+    "writes_failed": "writes that failed",
+    "writes_lost": "writes that a pod never got",
+    "pods": "pods that read",
+    "reads": "files read",
+    "looks_discarded": "reads too slow to judge",
+    "violations": "wrong files",
+    "deliveries": "deliveries",
+    "lag_p50_s": "median delay",
+    "lag_p99_s": "99% of delays within",
+    "lag_worst_s": "longest delay",
+}
+"""The words for each figure, by its key in the JSON report."""
+_LEADER_NOT_LOST: Final = "no fault is known to have hit the leader"
 SLOTS: Final = 120
 """The number of bars in the chart."""
 # Vertical positions in pixels: the top and the base of the bars, the row of errors, and the bottom of the chart.
@@ -42,6 +61,7 @@ h2 { font-size: 1.1rem; margin: 2rem 0 .5rem } p { margin: .4rem 0 } figure { ma
 svg { display: block; width: calc(100% - 3rem); margin-left: 3rem; overflow: visible; font-size: 13px }
 svg text { fill: var(--faint) } .grid { stroke: var(--line) }
 .lag { fill: var(--lag) } .error { fill: var(--bad) } .fault { stroke: var(--fault); stroke-dasharray: 3 3 }
+.fault.leader { stroke-dasharray: none; stroke-width: 2 }
 svg .number { fill: var(--fault); font-weight: 600; text-anchor: middle } .end { text-anchor: end }
 figcaption { color: var(--faint); font-size: .9rem } figcaption b { font-weight: 600 }
 b.lag { color: var(--lag) } b.error { color: var(--bad) } b.fault { color: var(--fault) }
@@ -71,7 +91,15 @@ def phases(report: Report) -> tuple[tuple[str, ...], list[tuple[str, ...]]]:
 
 def figures(report: Report) -> list[tuple[str, str]]:
     """Return the name and value of each of the run's totals, as text for people."""
-    return [(name.replace("_", " "), str(figure)) for name, figure in report.figures.items()]
+    return [(_FIGURE_LABELS.get(key, key), _figure_text(key, figure)) for key, figure in report.figures.items()]
+
+
+def _figure_text(key: str, figure: float | None) -> str:
+    if figure is None:
+        return "none"
+    if key == "seconds" or key.endswith("_s"):
+        return f"{figure} s"
+    return str(figure)
 
 
 def lines(report: Report, again: str) -> Iterator[str]:
@@ -84,7 +112,10 @@ def lines(report: Report, again: str) -> Iterator[str]:
         yield f"WRONG  {line}"
     if len(report.wrong) > MAX_PRINTED_VIOLATIONS:
         yield f"... and {len(report.wrong) - MAX_PRINTED_VIOLATIONS} more"
-    yield f"{'FAILED' if report.wrong else 'passed'}: {output.counted(len(report.wrong), 'violation')}; again: {again}"
+    verdict = f"{'FAILED' if report.wrong else 'passed'}: {output.counted(len(report.wrong), 'violation')}"
+    if not report.wrong and not any(report.hit_leader.values()):
+        verdict += f"; {_LEADER_NOT_LOST}"
+    yield f"{verdict}; again: {again}"
 
 
 def page(run: RunRecord, report: Report, again: str) -> str:
@@ -118,13 +149,15 @@ def _html_lines(run: RunRecord, report: Report, again: str) -> Iterator[str]:
 
 
 def _summary(run: RunRecord, report: Report) -> str:
-    """Describe the run in two sentences, for the top of the page and as the chart's accessible label."""
+    """Describe the run in three sentences, for the top of the page and as the chart's accessible label."""
     totals = report.figures
     writes = output.counted(totals["writes_acknowledged"], "write was", "writes were")
     times = "once" if totals["kills"] == 1 else f"{totals['kills']} times"
+    leaders = sum(report.hit_leader.values())
+    leader = f"{output.counted(leaders, 'fault')} hit the leader" if leaders else _LEADER_NOT_LOST.capitalize()
     return (
         f"Store nodes were {run.event} {times} in {output.lasting(totals['seconds'])}, while "
-        f"{writes} sent to {output.counted(totals['pods'], 'pod')}. 99% of the deliveries took "
+        f"{writes} sent to {output.counted(totals['pods'], 'pod')}. {leader}. 99% of the deliveries took "
         f"{totals['lag_p99_s']} s or less, and the slowest took {totals['lag_worst_s']} s."
     )
 
@@ -164,16 +197,21 @@ def _chart(run: RunRecord, report: Report) -> Iterator[str]:
     label_every = -(-len(run.kills) // MAX_NUMBERED_FAULTS) or 1
     for number, (at, pods) in enumerate(run.kills, 1):
         x = f"{x_percent(at)}%"
-        yield f'<line class="fault" x1="{x}" x2="{x}" y1="22" y2="{FLOOR}"/>'
+        hit_leader = report.hit_leader.get(number)
+        kind = "fault leader" if hit_leader else "fault"
+        yield f'<line class="{kind}" x1="{x}" x2="{x}" y1="22" y2="{FLOOR}"/>'
         if number % label_every == 0:
-            what = escape(f"{run.event}: {', '.join(pods)}")
+            what = escape(f"{run.event}: {', '.join(pods)}{_LEADER_LABELS[hit_leader]}")
             yield f'<text class="number" x="{x}" y="16">{number}<title>{what}</title></text>'
     for at, what in _errors(run):
         center = f'cx="{x_percent(at)}%" cy="{ERRORS - 6}"'
         yield f'<circle class="error" {center} r="5"><title>{escape(what)}</title></circle>'
     yield f'<text x="0" y="{BOTTOM - 8}">0 s</text><text class="end" x="100%" y="{BOTTOM - 8}">{seconds:.0f} s</text>'
     yield "</svg><figcaption>"
-    yield f'<b class="fault">Dashed lines</b>: store nodes were {escape(run.event)}.'
+    if any(report.hit_leader.values()):
+        yield f'<b class="fault">Solid lines</b>: the leader was {escape(run.event)}.'
+    if sum(report.hit_leader.values()) < len(run.kills):
+        yield f'<b class="fault">Dashed lines</b>: store nodes were {escape(run.event)}.'
     yield '<b class="lag">Bars</b>: the longest delay between a write and the update of a file.'
     if any(_errors(run)):
         yield '<b class="error">Dots</b>: errors.'

@@ -26,6 +26,15 @@ MIN_KILL_FRACTION: Final = 0.5
 """The share of planned kills that must happen. Slow recoveries can leave no time for the rest."""
 
 
+def leader_of(statuses: Iterable[Status]) -> str | None:
+    """Return the leader, if a node knows one. A former leader may not have noticed its successor yet."""
+    leaders = [(status.term, status.leader) for status in statuses if status.leader]
+    if not leaders:
+        return None
+    _, leader = max(leaders)
+    return leader
+
+
 @dataclasses.dataclass
 class RunRecord:
     """Everything that was observed in a run. Times are seconds on the writer's wall clock."""
@@ -59,10 +68,8 @@ class RunRecord:
 
     def note_leader(self, statuses: Iterable[Status], pods: Sequence[str]) -> None:
         """Record whether the next kill, which takes these pods, includes the leader."""
-        # A former leader may not have noticed its successor yet, so the highest term decides.
-        leaders = [(status.term, status.leader) for status in statuses if status.leader]
-        if leaders:
-            _, leader = max(leaders)
+        leader = leader_of(statuses)
+        if leader is not None:
             self.hit_leader[len(self.kills) + 1] = leader in pods
 
     @property
@@ -153,6 +160,7 @@ def _figures(run: RunRecord, phases: Sequence[Phase], lost: int) -> dict[str, An
         "seconds": round(run.ended - run.began, 1),
         "kills": len(run.kills),
         "kills_planned": run.planned,
+        "leaders_lost": sum(run.hit_leader.values()),
         "writes_acknowledged": len(run.counted),
         "writes_failed": len(run.failed),
         "writes_lost": lost,

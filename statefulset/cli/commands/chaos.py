@@ -90,8 +90,7 @@ def run_options(duration: str, interval: str) -> Callable[[Function], Function]:
             "--percentage",
             type=click.IntRange(0, 100),
             default=0,
-            show_default=True,
-            help="Percentage of the pods in each round, rounded down; at least one pod.",
+            help="Percentage of the pods in each round, rounded down; at least one pod. Default: one pod.",
         ),
         click.option(
             "--sequence",
@@ -100,7 +99,11 @@ def run_options(duration: str, interval: str) -> Callable[[Function], Function]:
             show_default=True,
             help="Kill the pods of a round at once, or one after another.",
         ),
-        click.option("--seed", type=click.IntRange(0, (1 << 31) - 1), help="Repeat the plan of this seed."),
+        click.option(
+            "--seed",
+            type=click.IntRange(0, (1 << 31) - 1),
+            help="Repeat the plan of this seed. If its first round spares the leader, two pods trade places in it.",
+        ),
         click.option(
             "--report",
             "page",
@@ -290,7 +293,9 @@ def new_seed() -> int:
 def repeat_options(settings: RunSettings) -> list[str]:
     """Return the options that reproduce this plan."""
     words = [f"--duration={settings.duration:g}s", f"--interval={settings.interval:g}s"]
-    words += [f"--percentage={settings.percentage}", f"--workloads={settings.workloads}"]
+    if settings.percentage:  # the default takes one pod, but would read as none
+        words.append(f"--percentage={settings.percentage}")
+    words.append(f"--workloads={settings.workloads}")
     return [
         *words,
         f"--sequence={settings.sequence}",

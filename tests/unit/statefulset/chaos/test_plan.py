@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from statefulset.chaos.plan import PlanError, cuts, plan, size
+from statefulset.chaos.plan import Kill, LeaderAim, PlanError, cuts, plan, size
 
 PODS = tuple(f"safe-{number}" for number in range(5))
 
@@ -54,3 +54,22 @@ def test_nodes_are_cut_off_in_every_way_before_one_comes_again():
         first, again = list(itertools.islice(cuts(seed), 3)), list(itertools.islice(cuts(seed), 3, 6))
         assert {(silent, deaf) for _, silent, deaf in first} == {(True, True), (True, False), (False, True)}
         assert first == again
+
+
+@pytest.mark.parametrize("leader", ["safe-0", "safe-1", "safe-2"])
+@pytest.mark.parametrize(("percentage", "sequence"), [(0, "parallel"), (67, "parallel"), (100, "serial")])
+def test_the_first_kill_takes_the_leader_and_the_plan_keeps_its_shape(leader, percentage, sequence) -> None:
+    for seed in range(20):
+        planned = plan(["safe-0", "safe-1", "safe-2"], 40, 10, percentage, sequence, seed)
+        aim = LeaderAim()
+        done = tuple(aim.adapt(kill, leader) for kill in planned)
+        assert leader in done[0].pods
+        assert [(kill.at, len(set(kill.pods))) for kill in done] == [(kill.at, len(kill.pods)) for kill in planned]
+        assert len({kill.pods for kill in done}) == len({kill.pods for kill in planned})
+        assert (done == planned) == (leader in planned[0].pods)
+
+
+def test_the_aim_waits_until_a_leader_is_known() -> None:
+    aim = LeaderAim()
+    kill = Kill(10, ("safe-0",))
+    assert [aim.adapt(kill, leader).pods for leader in (None, "safe-2", "safe-1")] == [("safe-0",), *[("safe-2",)] * 2]

@@ -6,7 +6,7 @@ from html.parser import HTMLParser
 
 from statefulset.chaos.history import Ack
 from statefulset.chaos.logs import ReaderLog
-from statefulset.chaos.report import lines, page
+from statefulset.chaos.report import figures, lines, page
 from statefulset.chaos.verdict import RunRecord, judge
 
 EVIL = """"><script>alert('1')</script>&amp;"""
@@ -87,3 +87,20 @@ def test_violations_are_listed_as_escaped_text() -> None:
 def test_a_run_in_which_nothing_happened_has_a_page_too() -> None:
     empty = RunRecord(1, 100.0, 100.0)
     assert "Failed" in Page(page(empty, judge(empty), "")).shown
+
+
+def test_the_chart_marks_the_loss_of_a_leader_and_the_verdict_names_its_absence() -> None:
+    made = run()
+    assert "no fault is known to have hit the leader" in list(lines(judge(made), "again"))[-1]
+    assert not Page(page(made, judge(made), "again")).of("fault leader")
+    made.hit_leader = {1: True}
+    assert list(lines(judge(made), "again"))[-1] == "passed: 0 violations; again: again"
+    found = Page(page(made, judge(made), "again"))
+    assert [each["x1"] for each in found.of("fault leader")] == ["50.0%"]
+    assert "Solid lines: the leader was killed" in found.shown
+
+
+def test_figures_have_words_and_units() -> None:
+    shown = dict(figures(judge(run())))
+    assert not [name for name in shown if "_" in name or name.endswith(" s")]
+    assert shown["longest delay"] == "3.0 s"
