@@ -162,7 +162,7 @@ def why_not_ready(status: RaftStatus) -> str | None:
     if status.disk.trouble:
         return f"{status.disk.trouble}; {status.disk.remedy}"
     if not status.disk_ok:
-        return "disk writes are not completing in time"
+        return "disk writes are not completing in time (SAFE_DISK_STALL)"
     if status.state == "blank":
         return "this node has an empty disk and is not a member yet; it is waiting for the other nodes"
     if status.leader is None:

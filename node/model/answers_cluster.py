@@ -45,6 +45,7 @@ class Disk(Answer, frozen=True, kw_only=True):
     volume_bytes: int = 0
     free_bytes: int = 0
     needed_bytes: Annotated[int, doc("The volume size that holds this store with room to grow.")] = 0
+    slow_write_ms: Annotated[int, doc("How long a recent write took if it exceeded SAFE_DISK_STALL, or else 0.")] = 0
 
 
 class ProvenBackup(Answer, frozen=True, kw_only=True):

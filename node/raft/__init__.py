@@ -22,6 +22,7 @@ other messages are sent immediately, so that the other members work while this o
     core.py       handles every event and role change; lists the parts of the core
     node.py       assembles a member for production; stepper.py runs the loop above on asyncio
     disk.py       reads and writes the log and the snapshots, in threads
+    _slow_disk.py remembers slow writes, for errors, the log and the status
     upkeep.py     handles free space and damage at run time; rejoin.py handles damage at startup
     proposer.py   serves writes and reads for the rest of the store node
     peers.py      decides which peers to dial, accept and add as members

@@ -20,6 +20,7 @@ from node.clock import Clock
 from node.errors import Damage, Fatal
 from node.histogram import Histogram
 from node.raft import wal_reader
+from node.raft._slow_disk import SlowDisk
 from node.raft.core import Core
 from node.raft.files import Folder, renew_log_headers, set_aside, wait_until_unlocked
 from node.raft.interfaces import DiskTrouble, FileKeys, SnapshotFiles, SnapshotMeta, StateMachine
@@ -86,6 +87,7 @@ class Disk:
         self.upkeep = Upkeep(settings, keys, clock, hooks, threads, self._on_checked)
         self.sync_seconds = Histogram()
         """The time that it takes to make a batch of log entries durable."""
+        self.slow = SlowDisk(settings.name, settings.disk_stall)
         self.free = True
         """Whether the disk can take the next batch of log operations."""
         self.check_at = 0.0
@@ -216,7 +218,9 @@ class Disk:
         began = self._clock.now()
 
         def written(_: None) -> None:
-            self.sync_seconds.observe(self._clock.now() - began)
+            now = self._clock.now()
+            self.sync_seconds.observe(now - began)
+            self.slow.record(now - began, now)
             self._on_durable(ready.lsn)
 
         self._in_thread(self._wal_thread, *work, then=written, otherwise=self._on_write_failed)

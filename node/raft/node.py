@@ -16,6 +16,8 @@ import ssl
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any
 
+from msgspec.structs import replace
+
 from node.cluster_clock import ClusterClock
 from node.errors import Rejected
 from node.histogram import Histogram
@@ -104,7 +106,9 @@ class RaftNode:
         self._transport = PeerTransport(
             settings.name, settings.cluster, settings.peers, self._contexts, self, self.clock
         )
-        self._proposer = Proposer(self.core, self._transport, self.clock, settings, self.kick, self.write_seconds)
+        self._proposer = Proposer(
+            self.core, self._transport, self.clock, settings, self.kick, self.write_seconds, self.announcements
+        )
         self._peers = Peers(self.core, self._transport, settings)
         self._stepper.serve(self.core, self.disk, self._transport, self._proposer, self._peers)
         await self._transport.start(settings.peer_listen)
@@ -361,7 +365,7 @@ class RaftNode:
             self.settings.name,
             self._peers.configured,
             tuple(self._peers.level_waits_for()),
-            self.disk.upkeep.status(),
+            replace(self.disk.upkeep.status(), slow_write_ms=self.disk.slow.recent_ms(self.clock.now())),
             self._peers.emptied(),
             self._stepper.last_quorum_ms,
             may_be_ready=may_be_ready,

@@ -11,14 +11,15 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from node.clock import Clock
 from node.errors import UNKNOWN_OUTCOME, Retry
 from node.histogram import Histogram
-from node.raft import codec
+from node.raft import _slow_disk, codec
 from node.raft.core import Core
+from node.raft.interfaces import Message
 from node.raft.membership import name_of
 from node.raft.state import APPLIED, LOST, OVERLOADED, READ
 from node.raft.transport import PeerTransport, encode
@@ -90,10 +91,12 @@ class Proposer:
         settings: Settings,
         kick: Callable[[], None],
         write_seconds: Histogram,
+        announcements: Callable[[], Mapping[str, Message]] = dict,
     ) -> None:
         """Start with no requests. `kick()` schedules a step of the core, and `write_seconds` records how long writes
-        take.
+        take. `announcements()` returns those of the members, which say whose disk is slow.
         """
+        self._announcements = announcements
         self._write_seconds = write_seconds
         self.core = core
         self.clock = clock
@@ -221,7 +224,13 @@ class Proposer:
                 if outcome in (OVERLOADED, EXPIRED):
                     break
             await self._back_off()
-        raise make_error().unsure() if maybe_appended else make_error()
+        raise self._with_disks(make_error().unsure() if maybe_appended else make_error())
+
+    def _with_disks(self, error: Retry) -> Retry:
+        """Name the slow disks in an error, unless missing nodes or full volumes explain it."""
+        if not self._majority_in_reach() or error.code == "volume_full":
+            return error
+        return _slow_disk.with_cause(error, self._announcements())
 
     async def _back_off(self) -> None:
         await asyncio.sleep(self.clock.uniform(RETRY_MIN_SECONDS, RETRY_MAX_SECONDS))
@@ -287,7 +296,7 @@ class Proposer:
                 self._write_seconds.observe(self.clock.now() - began)
                 return value  # type: ignore[no-any-return]
             if outcome == OVERLOADED:
-                raise self._overloaded_error(value)
+                raise self._with_disks(self._overloaded_error(value))
             await self._back_off()
         result: bytes = await self._submit_with_retries(
             "propose", command, APPLIED, deadline, outcome in UNKNOWN_OUTCOMES

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Callable
 
 from node.clock import Clock
+from node.raft import _slow_disk
 from node.raft.connection import encode
 from node.raft.core import Core
 from node.raft.disk import Disk
@@ -41,6 +42,8 @@ class Stepper:
         self._timer: asyncio.TimerHandle | None = None
         # When the timer for the next step fires, and when `_run_periodic_work` is due again.
         self._timer_at = self._periodic_work_at = 0.0
+        self._announced_disk = (False, 0)
+        """Whether the disk was last announced as slow, and if so, to how many peers."""
         self._leader_logger = LeaderChangeLogger(settings.name)
 
     def serve(self, core: Core, disk: Disk, transport: PeerTransport, proposer: Proposer, peers: Peers) -> None:
@@ -98,9 +101,22 @@ class Stepper:
             self._proposer.expire()
             self._peers.tick()
             self._disk.upkeep.tick()
+            self._watch_disk_speed(now)
         if now >= self._disk.check_at:
             self.last_quorum_ms = self._clock.wall_ms() if self._core.has_quorum else self.last_quorum_ms
             self._disk.check_files()
+
+    def _watch_disk_speed(self, now: float) -> None:
+        """Notice a write that hangs, and tell the peers whether the disk is slow, so that their errors can name it."""
+        busy_since = self._core.log.disk_busy_since
+        if busy_since is not None and not self._disk.wal.trouble:
+            self._disk.slow.record(now - busy_since, now)
+        is_slow = bool(self._disk.slow.recent_ms(now))
+        # A peer that has connected since the last announcement has not received it.
+        state = is_slow, len(self._core.state.connected) if is_slow else 0
+        if state != self._announced_disk:
+            self._announced_disk = state
+            self._peers.announce({_slow_disk.ANNOUNCED: is_slow})
 
     def _step(self) -> None:
         """Tick the core and send its messages, and then continue with `_write_and_apply`."""

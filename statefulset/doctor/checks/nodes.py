@@ -58,6 +58,10 @@ def _no_quorum(statuses: Sequence[Status]) -> Finding:
         what = f"the majority is permanently lost: the disks of {few(emptied)} are new and empty; writes are refused"
         remedy = f"`safe recover` recovers the store from {informed.node}, and shows first what may be missing"
         return Finding("quorum", "FAIL", what, remedy)
+    slow = [status.node for status in statuses if status.disk.slow_write_ms]
+    if slow and 2 * len(statuses) > informed.size and 2 * (len(statuses) - len(slow)) <= informed.size:
+        what = f"no leader: disk writes on {few(slow)} take longer than SAFE_DISK_STALL; writes are blocked"
+        return Finding("quorum", "FAIL", what, "see the storage check; no data is lost, and pods keep their files")
     what = f"no quorum: {len(statuses)} of {informed.size} nodes respond, and none sees a majority; writes are blocked"
     remedy = (
         "start the other nodes and wait, or check their logs if they keep failing; pods keep their files; only "

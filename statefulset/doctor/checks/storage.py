@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from typing import Any, Final
 
 from msgspec import UNSET
@@ -110,6 +110,28 @@ def _check_damage(facts: Facts, disks: Disks) -> Iterator[Finding]:
         yield Finding("storage", "warn", what, "the node deletes them automatically; `safe status` shows its progress")
 
 
+def _check_speed(facts: Facts, statuses: Sequence[Status], stalled: Set[str]) -> Iterator[Finding]:
+    """Report the disks on which a write is overdue now (`stalled`), or was recently."""
+    slow = [status for status in statuses if status.node in stalled or status.disk.slow_write_ms]
+    if not slow:
+        return
+    unhealthy = [status for status in statuses if not status.disk_ok]
+    has_no_leader = not any(status.quorum for status in statuses)
+    blocks_writes = 2 * len(unhealthy) >= len(statuses) or (has_no_leader and 2 * len(slow) >= len(statuses))
+    what = f"the disk of {few([status.node for status in slow])} does not complete writes in time (SAFE_DISK_STALL)"
+    longest_ms = max(status.disk.slow_write_ms for status in slow)
+    if longest_ms:
+        what += f": a recent one took at least {longest_ms / 1000:.1f} s"
+    remedy = (
+        "check the node's log, and whether its volume is full, failing or too slow; a node does not lead meanwhile, so "
+        "if all disks are slow, raise SAFE_DISK_STALL above that time to let writes through"
+    )
+    if isinstance(facts.installed, Installed):
+        seconds = max(5, math.ceil(3 * longest_ms / 1000))
+        remedy += f": {commands.kubectl(facts, f'set env statefulset/safe -c node SAFE_DISK_STALL={seconds}')}"
+    yield Finding("storage", "FAIL" if blocks_writes else "warn", what, remedy)
+
+
 def _check_disks(facts: Facts, statuses: Sequence[Status]) -> Iterator[Finding]:
     """Yield a finding for each problem that the store nodes report about their disks."""
     disks = {status.node: status.disk for status in statuses}
@@ -124,9 +146,7 @@ def _check_disks(facts: Facts, statuses: Sequence[Status]) -> Iterator[Finding]:
     if with_cause:
         what = few([f"{name}: {disk.trouble}" for name, disk in with_cause.items()])
         yield Finding("storage", level, what, next(iter(with_cause.values())).remedy)
-    if slow := [name for name in unhealthy if name not in with_cause]:
-        remedy = "check the node's log, and whether its volume is full, failing or too slow"
-        yield Finding("storage", level, f"the disk of {few(slow)} does not complete writes in time", remedy)
+    yield from _check_speed(facts, statuses, stalled=unhealthy.keys() - with_cause.keys())
     # `lost_ms` is when a node last found that its files had been deleted.
     age_of_loss = {name: facts.now_ms - disk.lost_ms for name, disk in disks.items()}
     rewritten = {name: ms for name, ms in age_of_loss.items() if ms < DAY_MS and name not in with_cause}

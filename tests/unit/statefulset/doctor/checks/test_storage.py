@@ -8,7 +8,7 @@ from statefulset import manifests
 from statefulset.doctor.checks.storage import backups, storage
 from statefulset.doctor.finding import DAY_MS, HOUR_MS
 
-from ..healthy import NOW, backup, facts, installed, node
+from ..healthy import NOW, backup, facts, installed, levels, node, said
 
 MIB, GIB = 1 << 20, 1 << 30
 HEALTHY = Disk(volume_bytes=4 * GIB, free_bytes=3 * GIB, needed_bytes=GIB)
@@ -86,3 +86,15 @@ def test_existing_backup_job_is_suggested_for_inspection_instead_of_installation
     job = [each for each in documents if scheduled and each["kind"] in ("CronJob", "PersistentVolumeClaim")]
     (found,) = backups(facts(nodes=[node(proven_backup=None)], installed=installed(backup=job)))
     assert ("get jobs,pods,pvc" in found.remedy, "safe install --backup" in found.remedy) == (scheduled, not scheduled)
+
+
+def test_slow_disks_are_named_between_two_writes() -> None:
+    def with_slow_disks(**more):
+        return facts(nodes=[node(f"safe-{n}", disk={"slow_write_ms": 1200}, **more) for n in range(3)])
+
+    assert levels(with_slow_disks(), "storage") == ["warn"]
+    outage = with_slow_disks(quorum=False)
+    assert levels(outage, "storage") == ["FAIL"]
+    assert "SAFE_DISK_STALL=5" in said(outage, "storage")
+    assert "SAFE_DISK_STALL" in said(outage, "quorum")
+    assert "safe recover" not in said(outage, "quorum")
