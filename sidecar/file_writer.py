@@ -134,7 +134,14 @@ class FileWriter:
             self._hold.on_files_written(saved.index, None)
         fields = {name: entry.fields for name, entry in saved.secrets.items()}
         return SavedState(
-            saved.versions(), saved.floors, saved.index, saved.complete, saved.store, saved.former, fields
+            saved.versions(),
+            saved.floors,
+            saved.index,
+            saved.complete,
+            saved.store,
+            saved.former,
+            fields,
+            saved.written,
         )
 
     def allow_health_checks(self, is_allowed: bool) -> None:
@@ -202,7 +209,8 @@ class FileWriter:
         for name, removed in update.removed_fields.items():
             entry = self.files.manifest.secrets.get(name)
             left = {key: value for key, value in self.files.read(name).items() if key not in removed} if entry else {}
-            change = m.Secret(name, entry.version, update.index, left) if entry and left else None
+            written_ms = self.files.manifest.written.get(name, 0)
+            change = m.Secret(name, entry.version, update.index, left, written_ms) if entry and left else None
             update = replace(update, changes={**update.changes, name: change})
         return update
 

@@ -446,6 +446,7 @@ class Session:
             excluded=self._settings.excluded_secrets,
             removed=self._inventory.removed_versions(have),
             holds=self._settings.holds and keeps_running,
+            written=self._inventory.write_times(have),
         )
 
     def _should_switch(self, welcome: m.Welcome) -> bool:

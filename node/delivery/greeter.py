@@ -36,6 +36,8 @@ AHEAD_RETRY_MS: Final = 5_000
 """The retry delay for a sidecar that is ahead of every node. It waits for an operator, or for a node that has just
 started.
 """
+DOUBT_SECONDS: Final = 600.0
+"""For this long after its start, a node may run on a restored volume while pods are still reconnecting."""
 
 _Request = TypeVar("_Request", m.Hello, m.Token)
 
@@ -314,7 +316,21 @@ class Greeter:
             optional=frozenset(hello.optional),
             excluded=frozenset(hello.excluded),
             is_new=hello.index == 0 and not hello.have,
+            written=hello.written,
+            doubtful_after_ms=self._doubtful_after_ms(connection, hello),
         )
+
+    def _doubtful_after_ms(self, connection: Connection, hello: m.Hello) -> int | None:
+        """Return this node's start if an older sidecar may have missed a restore of the volumes, and otherwise None.
+
+        Other clients are promised that the versions in their HELLO are not sent again.
+        """
+        if not hello.agent.startswith("safe-sidecar/"):
+            return None
+        was_ahead = (connection.namespace, connection.pod) in self.ahead
+        if was_ahead or self._runner.seconds_since_start() < DOUBT_SECONDS:
+            return self._runner.started_ms
+        return None
 
     async def _renew(self, connection: Connection, renewal: m.Token) -> None:
         """Verify a new token, and adopt it unless it expires earlier.

@@ -18,7 +18,7 @@ from dataclasses import replace
 from typing import Final
 
 from node.crypto.decryptor import Decryptor
-from node.delivery import old_sidecars, policy
+from node.delivery import _reused, old_sidecars, policy
 from node.delivery.indexes import GrantIndex, ValidityTimers, WideGrants
 from node.delivery.offers import Moment, SyncContext
 from node.delivery.registry import SubscriberRegistry
@@ -176,6 +176,7 @@ class Hub(SubscriberRegistry):
             self.unsubscribe(replaced_id, wall_ms)
             actions.append(Close(replaced_id, "the same sidecar opened another stream"))
         subscriber.resume(subscription, self._source.get, wall_ms)
+        _reused.find(subscriber, subscription, self._source.get, wall_ms)
         self._register(subscriber)
         self._enqueue(subscriber)
         return subscriber.id, actions
@@ -316,6 +317,8 @@ class Hub(SubscriberRegistry):
             subscriber.error = receipt.error
             subscriber.report = receipt.report
             subscriber.at_ms = wall_ms
+            if subscriber.lost:
+                _reused.update_placed(subscriber, self._source.get)
             if receipt.report is not None and receipt.report.omitted:
                 subscriber.report = replace(receipt.report, omitted=self._with_shared_names(receipt.report.omitted))
             if self._planner.apply_receipt(subscriber, wall_ms):

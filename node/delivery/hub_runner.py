@@ -64,7 +64,9 @@ class HubRunner:
         self._scheduled = False
         """Whether a call of `_work` is already waiting in the event loop."""
         self._changes: Counter[str] = Counter()  # by namespace, since the last tick
-        self._last_tick_at = clock.now()
+        self._last_tick_at = self._started_at = clock.now()
+        self.started_ms = clock.wall_ms()
+        """When this node started."""
         self._postponed: deque[tuple[float, Connection]] = deque()
         """The connections with a postponed receipt, and when it arrived, oldest first."""
 
@@ -81,6 +83,9 @@ class HubRunner:
     def index(self) -> int:
         """Return the log index that this node has applied."""
         return max(self._applied_index(), self._hub.index)
+
+    def seconds_since_start(self) -> float:
+        return self._clock.now() - self._started_at
 
     def update_staleness(self) -> bool:
         """Update and return whether sidecars are told that they may miss newer versions.

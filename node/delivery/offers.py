@@ -16,7 +16,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from node.delivery import _trials, old_sidecars, policy
+from node.delivery import _reused, _trials, old_sidecars, policy
 from node.delivery.indexes import GrantIndex, WideGrants
 from node.delivery.secret_frames import FrameFailure, SecretFrames
 from node.delivery.subscriber import Action, DecryptionFailed, Send, Subscriber, Withdrawal, Withheld
@@ -131,7 +131,9 @@ class Offers:
         has_none_to_keep = not held_version or missed is not None
         if has_none_to_keep and isinstance(release := policy.check_release(due), policy.Denied):
             return self._deny_version(subscriber, newest, missed, release.code)
-        if held_version >= due.version:
+        if subscriber.lost and name in subscriber.lost:
+            _reused.update_placed(subscriber, self._context.source.get)  # the store may have reached its number
+        if held_version >= due.version and not _reused.must_replace(subscriber, due):
             # The pod has a version that this node does not know.
             if held_version > newest.version:
                 self._context.counters["ahead"] += 1
@@ -194,9 +196,12 @@ class Offers:
         if missed is not None:  # this takes effect only if the pod fails to write the new version
             self.send(subscriber, m.pack(m.Gone(name, missed.code)))
             old_sidecars.follow(subscriber, name, Withdrawal(self._now.index))
+        elif held_version == due.version:  # a sidecar accepts the version that it has only after a removal
+            self.send(subscriber, m.pack(m.Gone(name, reasons.NOT_FOUND)))
         elif old_sidecars.is_old(subscriber) and self._holds_removed_field(subscriber, newest):
             old_sidecars.follow(subscriber, name, Withdrawal(self._now.index, is_whole=False))
         subscriber.record_delivery(name, due.version)
+        _reused.record_delivery(subscriber, name, self._now.index)
         if due.trying is not None:
             subscriber.record_trial(name, self._now.index)
         context.counters["secrets_sent"] += 1

@@ -87,7 +87,7 @@ class SecretFrames:
             return FrameFailure(None)
         try:
             fields = self._decryptor.open_value(record.name, record.generation, record.write_id, record.sealed)
-            frame = m.pack(m.Secret(record.name, record.version, record.index, fields))
+            frame = m.pack(m.Secret(record.name, record.version, record.index, fields, record.written_ms))
         except Exception as error:  # no failure may delay the other secrets
             self._retryable.discard(record.name)
             self._failed[record.name] = record.version

@@ -80,6 +80,10 @@ class Subscription:
     """Whether it reports that it has a `verify` check."""
     holds: bool = False
     """Whether that check has `hold=yes`."""
+    written: Mapping[str, int] = field(default_factory=dict)
+    """When each version in `have` was written, as far as the sidecar knows."""
+    doubtful_after_ms: int | None = None
+    """If it does not know, a version that the store has written after this time may differ from the pod's."""
 
 
 class Send(Struct, frozen=True, gc=False):
@@ -138,6 +142,15 @@ class Withdrawal:
     has_failed: bool = False
 
 
+@dataclass(slots=True)
+class LostVersion:
+    """A version in a pod's files that the store has lost, because its volumes were restored (_reused.py)."""
+
+    version: int
+    replaced_at: int = 0
+    """The log index at which the store's own version was sent, or 0."""
+
+
 class Subscriber:
     """The state of one open stream.
 
@@ -169,6 +182,7 @@ class Subscriber:
         "kept_changed",
         "lag_index",
         "lag_start_ms",
+        "lost",
         "mode",
         "namespace",
         "needs_sync",
@@ -238,6 +252,8 @@ class Subscriber:
         """The secrets that it had before a restore. Its first full set replaces, removes or keeps each."""
         self.unconfirmed: dict[str, Withdrawal] | None = None
         """The withdrawals that an older sidecar has not confirmed. Receipts change them too (old_sidecars.py)."""
+        self.lost: dict[str, LostVersion] | None = None
+        """The versions in HELLO that are not the store's versions of those numbers."""
         self.withdrawn: dict[str, int] | None = None
         """The versions on trial that were removed from the pod."""
         self.trial_indexes: Mapping[str, int] | None = None

@@ -149,7 +149,7 @@ def usage(settings: Settings, files: Manifest, own_namespace: str) -> Usage:
 
 
 def next_started_versions(
-    before: Manifest, after: Manifest, changed: Iterable[str], reduced: Iterable[str] = ()
+    before: Manifest, after: Manifest, changed: Collection[str], reduced: Collection[str] = ()
 ) -> Mapping[str, int] | None:
     """Compute `Manifest.started` for the next generation. `changed` are the secrets that differ or are removed.
 
@@ -165,6 +165,10 @@ def next_started_versions(
     # A secret that has changed before keeps its first entry.
     started = {name: old.get(name, 0) for name in changed} | dict(before.started)
     if started and _is_from_former_store(before, after, started):
+        return None
+    # A store on restored volumes has another value under the number that the application started with.
+    replaced = {name for name in changed if name not in reduced and name in old and old[name] == new.get(name)}
+    if any(started[name] == old[name] for name in replaced):
         return None
     differing = {*reduced, *(name for name, version in before.started.items() if version == old.get(name))}
     return {name: version for name, version in started.items() if version != new.get(name, 0) or name in differing}

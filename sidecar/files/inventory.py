@@ -65,6 +65,7 @@ class SavedState:
     store: str = ""
     former: frozenset[str] = frozenset()
     fields: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    written: Mapping[str, int] = field(default_factory=dict)
 
 
 def _missing_fields(fields: Iterable[str], new: m.Secret) -> frozenset[str]:
@@ -83,6 +84,8 @@ class Inventory:
         """The version of each secret in the files."""
         self._fields = dict(saved.fields)
         """The names of their fields."""
+        self._written = dict(saved.written)
+        """When the store wrote each of those versions, or 0 if it has not said."""
         self.store = saved.store
         """The identity of the store that the index, versions and floors belong to."""
         self.awaited_store = ""
@@ -141,6 +144,10 @@ class Inventory:
         """Return the floors of the secrets that the pod has had, and that HELLO does not report in `have`."""
         removed = [(name, floor) for name, floor in self._floors.items() if name not in have and self.wanted(name)]
         return dict(removed[-MAX_REPORTED_FLOORS:])
+
+    def write_times(self, have: Iterable[str]) -> dict[str, int]:
+        """Return the known times at which the store wrote the files' versions of these secrets."""
+        return {name: self._written[name] for name in have if self._written.get(name)}
 
     def wanted(self, name: str) -> bool:
         return not self._want or name in self._want
@@ -443,9 +450,11 @@ class Inventory:
             if change is None:
                 self.held.pop(name, None)
                 self._fields.pop(name, None)
+                self._written.pop(name, None)
             else:
                 self.held[name] = change.version
                 self._fields[name] = tuple(change.fields)
+                self._written[name] = change.written_ms
                 if is_from_former_store:
                     self.former.add(name)
             # If a newer change was committed during the write, it stays pending.

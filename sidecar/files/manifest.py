@@ -6,7 +6,7 @@ validated again on reading. A manifest with any invalid entry is ignored, and al
 
 import json
 from collections.abc import Container, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Self
 
 from sidecar.settings.render_rules import is_path
@@ -76,6 +76,8 @@ class Manifest:
     """For each rendered file, the foreign secrets that it omits. omitted_versions() explains their numbers."""
     trials: Mapping[str, int] = field(default_factory=dict)
     """With `hold=yes`, the versions of the first complete set that were on trial when it was written."""
+    written: Mapping[str, int] = field(default_factory=dict)
+    """When the store wrote the version of each secret, if it has said so."""
 
     def versions(self) -> dict[str, int]:
         return {name: entry.version for name, entry in self.secrets.items()}
@@ -150,9 +152,18 @@ def next_manifest(before: Manifest, update: "FilesUpdate", own_namespace: str, r
     trials = before.trials
     if update.complete and not before.complete:
         trials = {name: version for name, version in (update.trials or {}).items() if name in secrets}
-    return Manifest(
+    after = Manifest(
         update.index, update.complete, secrets, dict(update.floors), rendered, update.store, former, trials=trials
     )
+    return replace(after, written=_next_write_times(before, update))
+
+
+def _next_write_times(before: Manifest, update: "FilesUpdate") -> dict[str, int]:
+    written = {name: at for name, at in before.written.items() if name in before.secrets and name not in update.changes}
+    for name, secret in update.changes.items():
+        if secret is not None and secret.written_ms:
+            written[name] = secret.written_ms
+    return written
 
 
 def omitted_versions(before: Manifest, path: str, omitted: Iterable[str], changed: Container[str]) -> dict[str, int]:
@@ -172,7 +183,7 @@ def omitted_versions(before: Manifest, path: str, omitted: Iterable[str], change
 
 
 def encode(manifest: Manifest) -> bytes:
-    """Encode a manifest as JSON. To save space, omitted versions are listed in the order of the sorted secret names."""
+    """Encode a manifest as JSON. To save space, lists follow the order of the sorted secret names."""
     secrets = {
         name: {"version": entry.version, "path": entry.path, "fields": list(entry.fields)}
         for name, entry in manifest.secrets.items()
@@ -190,6 +201,8 @@ def encode(manifest: Manifest) -> bytes:
     }
     if manifest.trials:
         body["trials"] = dict(manifest.trials)
+    if manifest.written:
+        body["written"] = [manifest.written.get(name) for name in sorted(secrets)]
     if manifest.omitted:
         ordered = sorted(secrets)
         body["omitted"] = {
@@ -239,8 +252,8 @@ def _decode_trials(body: Any) -> dict[str, int]:
     return {name: _check_integer(version, 1) for name, version in body.items()}
 
 
-def _decode_omitted(body: Any, ordered: list[str]) -> dict[str, int]:
-    """Decode a list that has a version or null for each of the `ordered` secrets."""
+def _decode_by_position(body: Any, ordered: list[str]) -> dict[str, int]:
+    """Decode a list that has a number or null for each of the `ordered` secrets."""
     return {
         name: _check_integer(version, 0) for name, version in zip(ordered, body, strict=True) if version is not None
     }
@@ -267,10 +280,13 @@ def decode(data: bytes) -> Manifest | None:
         index = _check_integer(body["index"], 0)
         started = _decode_started(body.get("started"))
         omitted = {
-            path: _decode_omitted(versions, sorted(secrets)) for path, versions in body.get("omitted", {}).items()
+            path: _decode_by_position(versions, sorted(secrets)) for path, versions in body.get("omitted", {}).items()
         }
         trials = _decode_trials(body.get("trials", {}))
-        return Manifest(index, body["complete"], secrets, floors, rendered, store, former, started, omitted, trials)
+        written = _decode_by_position(body["written"], sorted(secrets)) if "written" in body else {}
+        return Manifest(
+            index, body["complete"], secrets, floors, rendered, store, former, started, omitted, trials, written
+        )
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         return None
 

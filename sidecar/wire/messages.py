@@ -87,6 +87,23 @@ class Hello(Declared):
     """The last versions of a few secrets that were removed from the files. The pod accepts no older ones."""
     holds: Annotated[Flag, OMIT_EMPTY] = False
     """The pod is not Ready until its health check passes, if it starts with a version in `Sync.trials`."""
+    written: Mapping[str, int] = field(default_factory=dict)
+    """The `Secret.written_ms` of the versions in `have`, where it is known."""
+
+    def to_body(self) -> dict[str, Any]:
+        """Encode the message. `written` becomes a list in the sorted order of `have`, so that it fits the frame."""
+        body = codec.encode(self)
+        if self.written:
+            body["written"] = [self.written.get(name) for name in sorted(self.have)]
+        return body
+
+    @classmethod
+    def from_body(cls, body: codec.Body) -> Self:
+        """Decode the message. Raises ProtocolError."""
+        hello = cls(*codec.decode(cls, body))
+        if "written" not in body:
+            return hello
+        return replace(hello, written=codec.versions_by_position("written", body["written"], sorted(hello.have)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -272,6 +289,8 @@ class Secret(Declared):
     index: Number
     """The log index of the secret's last change."""
     fields: Annotated[Mapping[str, bytes], codec.secret_fields] = field(repr=False)
+    written_ms: Annotated[Number, OMIT_EMPTY] = field(default=0, compare=False)
+    """When the version was written, or 0 from an older node. A store on restored volumes reuses version numbers."""
 
     @property
     def size(self) -> int:

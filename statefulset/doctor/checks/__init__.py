@@ -6,5 +6,5 @@ _swap.py         checks whether the store's containers can be swapped
 _reveal.py       checks whether a role that only reads can reveal values
 canaries.py      checks secrets, as do rotations.py, appliers.py, expiry.py and safesecrets.py
 namespaces.py    checks that the namespaces of secrets exist; quotas.py checks their limits
-workloads.py     checks the applications' pods, as do crashes.py, readers.py and old_sidecars.py
+workloads.py     checks the applications' pods, as do crashes.py, readers.py, old_sidecars.py and _restored.py
 """

@@ -20,7 +20,7 @@ from statefulset.advice._typos import secret_first
 from statefulset.client import merge
 from statefulset.client.merge import full_name
 from statefulset.doctor import commands, outages
-from statefulset.doctor.checks import appliers, crashes, network, old_sidecars
+from statefulset.doctor.checks import _restored, appliers, crashes, network, old_sidecars
 from statefulset.doctor.checks.canaries import SLOW_RESTART_MS, canaries
 from statefulset.doctor.checks.safesecrets import DELETION_GRACE_MS, safesecrets
 from statefulset.doctor.facts import Facts, Installed, Unknown
@@ -58,6 +58,7 @@ def sidecars(facts: Facts) -> Iterator[Finding]:
         *_check_empty(facts, present),
         *_check_not_started(facts, connected),
         *_check_rejected(present),
+        *_restored.check_lost_versions(facts, present),
         *_check_write_errors(not_rejected),
         *_check_disconnected(facts, present),
         *_check_versions(facts, not_rejected),
