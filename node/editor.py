@@ -24,7 +24,7 @@ from node.crypto.primitives import NotAuthentic
 from node.errors import Rejected, Retry
 from node.model.attributes import KEPT, Attributes
 from node.put_builder import PutBuilder
-from node.store import canary_transitions, commands, overlap
+from node.store import _canary_requirement, canary_transitions, commands, overlap
 from node.store.levels import NEWEST
 from node.store.records import Limits, Record
 from node.store.rotation import Rotation
@@ -87,6 +87,7 @@ class Editor:
         if record is None:
             return first
         if record.trying is None:
+            first = _canary_requirement.built_from(record, first)
             # The applier's confirmation changes which logins are in use, and makes no new version.
             return replace(first, if_index=record.index) if record.attributes.applier else first
         # A canary can advance or end without a new version, so the batch also requires the log index of the last

@@ -5,6 +5,7 @@ handlers.py   connects each route to its handler; decoding.py validates, and pro
 admin_api.py  has what all handlers share; interfaces.py declares what they need from the node
 secrets.py    writes one secret; apply.py writes many, and rotate.py rotates one
               _batch_rights.py checks the permissions for the secrets of an apply
+              _always_canary.py adds the canary that a secret requires
 values.py     decrypts stored values; secret_reads.py and views.py serve only metadata
               _authorship.py, _restored_versions.py and _version_changes.py tell who wrote a version, and what changed
 workloads.py  explains grants and rollouts; privacy.py hides the pods of other namespaces

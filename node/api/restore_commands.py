@@ -96,6 +96,8 @@ class RestoreCommands:
         if saved.settled is not None:
             released, trial, settled, settled_notes = self._build_settled(origin, step, saved, existing)
             notes += _describe_applier(step, existing) + settled_notes
+            if existing is not None and existing.attributes.always_canary and not step.after.attributes.always_canary:
+                notes += (f"it no longer requires a canary; to set that again: safe patch {step.name} --always-canary",)
         if saved.trial is not None and (self._store.level >= Level.MARKS or not settled):
             trial += (self._build_held_back_put(origin, saved.trial, () if settled else step.after.grants),)
         if keeps := self._way_back(existing, settled):
@@ -174,6 +176,7 @@ class RestoreCommands:
         changing = {name for each in pending for name in _given_differences(fields, each, put.attributes)}
         if is_new or content.fields in pending or changing & _given_differences(fields, content.fields, put.attributes):
             attributes = replace(released.attributes, applier=put.attributes.applier)
+            attributes = attributes.with_always_canary(bool(put.attributes.always_canary))
             return generated.Content(fields, released.rotation), Access(grants, attributes)
         declared = content if released is saved.settled else self._content_to_restore(released, recreated)
         return declared, Access(grants, put.attributes)
@@ -233,8 +236,9 @@ class RestoreCommands:
         If the store's level allows, it keeps its rotation settings (its `recipe`), for a rollback to it.
         """
         attributes = trial.recipe.over(NONE) if trial.rotation and self._store.level >= Level.CHANGE_RULES else NONE
+        attributes = attributes.with_always_canary(bool(trial.attributes.always_canary))
         put = self._build_put(origin, trial, self._open(trial), Access(grants, attributes))
-        if attributes is NONE:
+        if not attributes.generate:
             return replace(put, held_back=True)
         resumed = rotation.resume(trial.name, trial.rotation, attributes, self._api.services.clock.wall_ms())
         return replace(put, held_back=True, rotation=resumed.rotation)

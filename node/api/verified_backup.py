@@ -21,7 +21,7 @@ from node.model.answers_cluster import Contents, ProvenBackup
 from node.model.attributes import NONE
 from node.model.basic import MAX_INT
 from node.model.requests import Nothing
-from node.store import commands
+from node.store import _canary_requirement, commands
 from node.store.commands import Origin
 from node.store.records import Record
 
@@ -74,15 +74,17 @@ async def record(api: AdminApi, call: Call[bytes, Nothing], contents: Contents) 
         proven = ProvenBackup(made_ms=contents.made_ms, proved_ms=now, bytes=size, secrets=contents.secrets)
         text = json.dumps(asdict(proven) | {"store": contents.store})
         ctx.name = RECORD_NAME
-        return api.sealed_put(
+        stored = services.store.get(RECORD_NAME)
+        put = api.sealed_put(
             origin,
             RECORD_NAME,
             {FIELD: text.encode()},
             grants=None,
-            if_version=_current_version(services.store.get(RECORD_NAME)),
+            if_version=_current_version(stored),
             attributes=NONE,
             canary=False,
         )
+        return _canary_requirement.built_from(stored, put)
 
     try:
         result = await api.retry_on_conflict(call, build_command)

@@ -20,7 +20,7 @@ from node.generated import fields
 from node.model import patterns
 from node.model.attributes import KEPT
 from node.put_builder import PutBuilder
-from node.store import commands, overlap
+from node.store import _canary_requirement, commands, overlap
 from node.store.applier_transitions import with_kept_rotation
 from node.store.records import Record
 from node.store.rotation import CLEANUP, NEXT, PREVIOUS, Rotation
@@ -177,6 +177,7 @@ def _put_step(builder: PutBuilder, origin: commands.Origin, record: Record, cont
         "canary": content.canary,
         "written_ms": commands.time_ms(origin),
     }
+    put = _canary_requirement.built_from(record, put)
     return Step(replace(put, purpose="step"), audit)
 
 

@@ -46,7 +46,9 @@ class Answer(Struct, frozen=True, kw_only=True, dict=True):
 Time = Annotated[int, doc("Milliseconds since 1970-01-01 UTC."), limits_of("Millis")]
 SecretName = Annotated[str, doc("namespace/name")]
 Workloads = Annotated[tuple[str, ...], doc("namespace/serviceaccount; either part may be *."), limits_of("Grants")]
-Untried = Annotated[bool, doc("It was written as a canary, but went to all pods because none could test it first.")]
+Untried = Annotated[
+    bool, doc("It went to all pods without the canary that it should have had: none could test it, or it was skipped.")
+]
 
 
 class FirstPod(Answer, frozen=True, kw_only=True):

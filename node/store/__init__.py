@@ -8,6 +8,7 @@ derived from them.
     transitions.py  computes the new records, with a module for each feature, such as canary_transitions.py
     canary.py       defines a change in progress, as do rotation.py, applier.py and overlap.py
     _authors.py     defines who is recorded as the author of a version
+    _canary_requirement.py  keeps `always_canary` with a secret
     proposing.py    checks a command before it enters the log; quotas.py limits each namespace
     columns.py      derives the stored form, for command_bytes.py and snapshot.py; levels.py versions it
 

@@ -33,7 +33,8 @@ def undo_if_defective(old: Record | None, record: Record, command: c.Single, lim
             canary = replace(canary, undone=True, why=command.defect)
             return replace(record, deleted=True, mark=UNDONE, canary=canary)
         # The secret was deleted. Give it a canary, so that the undo below returns it to the deleted version.
-        canary = replace(canary, before=old.version, attributes=old.attributes, rotation=old.rotation)
+        attributes = old.attributes.with_always_canary(bool(record.attributes.always_canary))
+        canary = replace(canary, before=old.version, attributes=attributes, rotation=old.rotation)
         record = replace(record, mark="", canary=canary)
     # The undo writes a new version, which waits for the applier like any other.
     undone = canaries.undo(record, command.defect, command.t, record.index, limits, level, command.fallback)

@@ -33,7 +33,7 @@ MAX_REVOKED: Final = 16
 """Entries in `Record.revoked`; one more closes the grants. They have no weight, because a revoke must always work."""
 
 UNTRIED: Final = "untried"
-"""Mark of a version that was put as a canary and went to all pods although none had tried it."""
+"""Mark of a version that went to all pods untried, although its write or its secret asked for a canary."""
 UNDONE: Final = "undone"
 """Mark of a version whose canary was undone."""
 SUPERSEDED: Final = "superseded"
@@ -194,6 +194,8 @@ class Record(Stored, frozen=True):
 
     It depends on no value.
     """
+    no_canary: Annotated[bool, since(Level.ALWAYS_CANARY)] = False
+    """The current version is UNTRIED because its writer has skipped the canary that the secret requires."""
 
     def __post_init__(self) -> None:
         """Compute `weight`."""
@@ -258,6 +260,7 @@ class Record(Stored, frozen=True):
             skipped=(),
             author=author,
             untouched=0,
+            no_canary=False,
         )
 
     @property
@@ -422,6 +425,7 @@ class Record(Stored, frozen=True):
             mark=old.mark,
             author=old.author,
             untouched=old.untouched,
+            no_canary=False,
             rotation=fit_rotation(kept.rotation, kept.attributes, old.created_ms),
         )
 

@@ -74,6 +74,8 @@ ADVICE: Final = {
 """Commands that users know from Vault or kubectl, and for which no command of the same group can be suggested."""
 DELIVERING_COMMANDS: Final = ("put", "patch", "apply", "rotate", "rollback", "undelete", "grant", "promote", "undo")
 """The commands after which a user may want to wait for the pods."""
+SWITCH_WORDS: Final = {"yes": True, "true": True, "no": False, "false": False, "never": False}
+"""The values of --always-canary, and what each means. `never` clears any attribute."""
 _RESOURCE_KINDS: Final = ("secret", "secrets")
 _ATTACHED_FORMAT: Final = re.compile(r"(?:-o=?|--output=)(\w+)")
 
@@ -129,7 +131,7 @@ def _translate_options(
     """Return the arguments with their options translated, and the indexes of the positional arguments among them.
 
     `-o json` becomes --json, and --dry-run=MODE and a --generate without a pattern become flags. `list` drops `-A`,
-    because it lists all namespaces anyway.
+    because it lists all namespaces anyway. An --always-canary without a value gets `yes`.
 
     `has_namespace` means that the command line has -n, so a secret's name may lack its namespace.
     """
@@ -160,6 +162,8 @@ def _translate_options(
             and (not remaining or _is_option_or_secret(next_word, has_namespace))
         ):
             words.append("--generate-default")
+        elif word == "--always-canary" and word in value_options and next_word.lower() not in SWITCH_WORDS:
+            words.append("--always-canary=yes")  # the next word may be the secret's name
         # Copy the option's value with it, so that the value is not taken for a positional argument.
         elif word in value_options:
             words.append(word)

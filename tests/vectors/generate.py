@@ -13,6 +13,7 @@ import signal
 from pathlib import Path
 from typing import Any
 
+from node.model.attributes import NONE, Attributes
 from node.store import commands
 from node.store.levels import NEWEST
 from statefulset.dev.harness import DevCluster, Options
@@ -20,55 +21,73 @@ from statefulset.dev.harness import DevCluster, Options
 from .recorders import CLUSTER, CommandRecorder, NodeRecorder, write_json
 
 YEAR_2100_MS = 4_102_444_800_000
+REQUIRED = NONE.with_always_canary(True)
 
 
 def command_stories() -> dict[str, CommandRecorder]:
     """Apply the level's new commands and fields, including each rejection. Each story has its own store."""
+    return {"puts": put_story(), "older versions": older_versions_story(), "restores": restore_story()}
+
+
+def put_story() -> CommandRecorder:
     log = CommandRecorder()
-    log.apply(commands.Put, **put_fields("db"), actor="system:serviceaccount:demo:ci")
-    log.apply(commands.Put, **put_fields("db", canary=True))  # by a node
-    log.apply(commands.Undo, name="demo/db")
-    log.apply(commands.Put, **put_fields("db", canary=True, untouched=1), actor="writer")
-    log.apply(commands.Undo, name="demo/db", actor="operator")
-    log.apply(commands.Rollback, name="demo/db", to=1, actor="\N{KEY}" * 100)  # it is shortened
-    log.apply(commands.Put, **put_fields("db", canary=True, defect="test"), actor="writer")
-    changes = [
-        put_fields("declared", author="safesecret:"),
-        put_fields("restored", restore=True, restored_ms=1, author="user:writer"),
-        put_fields("restored-without-author", restore=True, restored_ms=1),
-    ]
-    log.apply(commands.Batch, expect=tuple((put["name"], 0) for put in changes), changes=changes)
-    return {"authors": log, "pauses": pause_story()}
-
-
-def pause_story() -> CommandRecorder:
-    log = CommandRecorder()
-
-    def admit(wave: int, **fields: Any) -> None:
-        log.apply(commands.Admit, name="demo/db", index=log.store.get("demo/db").index, wave=wave, **fields)
-
-    log.apply(commands.Put, **put_fields("db"))
-    log.apply(commands.Put, **put_fields("db", canary=True, pause=True))
-    admit(1, pods=("demo/web-1", "demo/worker-1"))
-    log.apply(commands.Put, **put_fields("db", canary=True, pause=True))  # undoes the wider canary first
-    log.apply(commands.Resume, name="demo/db", unchecked=("demo/Deployment/worker",))
-    admit(1, pods=("demo/web-1",))  # rejected
-    admit(4)
+    log.apply(commands.Put, **put_fields("db", no_canary=True))  # it means nothing without the attribute
+    log.apply(commands.PatchMeta, name="demo/db", attributes=Attributes(always_canary=True))
+    log.apply(commands.Put, **put_fields("db"))  # rejected
+    log.apply(commands.Put, **put_fields("db", if_version=1))  # rejected
+    log.apply(commands.Put, **put_fields("db", if_index=log.store.get("demo/db").index))
     log.apply(commands.Put, **put_fields("db", canary=True))
-    admit(1, pod="demo/web-1", has_hold=True)
-    log.apply(commands.Put, **put_fields("db", canary=True))  # undoes it first, so that a held pod can begin
-    admit(1, pod="demo/web-1", has_hold=True)
+    log.apply(commands.Put, **put_fields("db", no_canary=True))
+    log.apply(commands.Put, **put_fields("removed", attributes=REQUIRED))
+    removal = put_fields("removed", attributes=Attributes(always_canary=False).over(NONE))
+    log.apply(commands.Batch, expect=(("demo/removed", log.store.get("demo/removed").index),), changes=[removal])
+    log.apply(commands.Put, **put_fields("removed"))
+    return log
+
+
+def older_versions_story() -> CommandRecorder:
+    """The attribute comes with a value that does not stay."""
+    log = CommandRecorder()
+    log.apply(commands.Put, **put_fields("undone"))
+    log.apply(commands.Put, **put_fields("undone", canary=True, attributes=REQUIRED))
+    log.apply(commands.Undo, name="demo/undone")
+    log.apply(commands.Rollback, name="demo/undone", to=1)
+    log.apply(commands.Put, **put_fields("defective"))
+    log.apply(commands.Delete, name="demo/defective")
+    log.apply(commands.Put, **put_fields("defective", canary=True, defect="test", attributes=REQUIRED))
+    log.apply(commands.Put, **put_fields("applied"))
+    log.apply(commands.Put, **put_fields("applied", attributes=Attributes(applier="demo/applier").over(NONE)))
+    log.apply(commands.Put, **put_fields("applied", canary=True, attributes=REQUIRED))
+    return log
+
+
+def restore_story() -> CommandRecorder:
+    log = CommandRecorder()
+    log.apply(commands.Put, **put_fields("db", attributes=REQUIRED))
+    restored = put_fields("db", restore=True, restored_ms=1)
+    log.apply(commands.Batch, expect=(("demo/db", log.store.get("demo/db").index),), changes=[restored])
+    log.apply(commands.Put, **put_fields("db"))  # the restore has removed the attribute
+    log.apply(commands.Rollback, name="demo/db", to=1, with_grants=True)
+    log.apply(commands.Put, **put_fields("db"))  # rejected
     return log
 
 
 def use_newest_level(node: NodeRecorder, prefix: str) -> None:
     """Store what the level adds. This runs before and after the snapshot, each time with another prefix for names."""
-    name = f"demo/{prefix}-authors"
-    node.put(name, b"test, settled", grants=["demo/web"])
-    node.purge_and_restore(name)
-    node.request("PATCH", f"/v1/secrets/{name}", {"fields": {"empty": ""}})
-    node.put(name, b"test, on trial", canary=True, pause=True)
-    node.request("POST", f"/v1/secrets/{name}/undo", {"why": "test"})
+    undone = f"demo/{prefix}-undone"
+    node.put(undone, b"test, settled", grants=["demo/web"], always_canary=True)
+    node.purge_and_restore(undone)
+    node.put(undone, b"test, on trial", canary=True, pause=True)
+    node.request("POST", f"/v1/secrets/{undone}/undo", {"why": "test"})
+
+    skipped = f"demo/{prefix}-skipped"
+    node.put(skipped, b"test, settled", always_canary=True)
+    node.put(skipped, b"test, untried", no_canary=True)
+
+    on_trial = f"demo/{prefix}-on-trial"
+    node.put(on_trial, b"test, settled")
+    node.put(on_trial, b"test, on trial", always_canary=True, canary=True, pause=True)
+    node.request("DELETE", f"/v1/secrets/{on_trial}")  # so that no leader changes it
 
 
 def put_fields(name: str, **more: Any) -> dict[str, Any]:

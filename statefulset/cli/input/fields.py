@@ -86,7 +86,8 @@ source_options = options.combine(
 VALUE_SECTIONS = {
     "Values": ("--field", "--file", "--from-file", "--from-dir", "--from-env-file", "--from-json", "--allow-empty"),
     "Generated values and rotation": ("--generate", "--show-generated", "--rotate-every", "--overlap"),
-    "Delivery": ("--for", "--not-before", "--expires", "--keep-window", "--applier", "--canary", "--pause"),
+    "Delivery": ("--for", "--not-before", "--expires", "--keep-window", "--applier"),
+    "Canaries": ("--always-canary", "--canary", "--no-canary", "--pause"),
 }
 """The sections of the help pages of the commands that take values."""
 NAMING_OPTIONS = ("fields", "from_files", "from_dirs", "from_envs", "from_jsons", "generate")

@@ -6,7 +6,6 @@ import base64
 
 import pytest
 
-from node.delivery import policy
 from node.model.answers import HIDDEN, Pause, PausedWorkload
 from node.model.levels import Level
 from node.store.canary import FirstPod
@@ -15,15 +14,14 @@ from node.tokens.reviews import User
 from .backups import filled, other, restored
 from .canary_steps import PATH, admit, canary
 from .rotation_steps import NAME, OTHER, RECIPE, USER, apply
+from .writes import PODS, WAYS, holders, write
 
 __all__ = ["other"]  # fixtures
 
 pytestmark = pytest.mark.slow
 
 TEAM = "system:serviceaccount:payments:api"
-PODS = [f"api-{number}" for number in range(12)]
 PAUSE = {"canary": True, "pause": True}
-WAYS = ("put", "patch", "apply")
 YEAR_MS = 365 * 86_400_000
 
 
@@ -38,26 +36,8 @@ async def paused(api, settled):
     await admit(api, 1, pod="payments/api-0")
 
 
-async def write(api, way, value, query="", **more):
-    body = {"fields": {"value": base64.b64encode(value).decode()}, **more}
-    if way == "apply":
-        return await api.call("POST", f"/v1/apply{query}", {"secrets": [{"name": NAME, **body}]})
-    return await api.call(way.upper(), PATH, body)
-
-
 async def resume(api, **more):
     return await api.call("PATCH", PATH, {"resume": True, **more})
-
-
-def holders(api, value):
-    """Return the pods to which the store delivers this value."""
-    record, now_ms = api.node.store.get(NAME), api.node.clock.wall_ms()
-
-    def delivered(pod):
-        due = policy.version_for(record, "payments", "api", pod, False, now_ms)
-        return None if due.deleted else api.node.keyring.open_value(NAME, due.generation, due.write_id, due.sealed)
-
-    return [pod for pod in PODS if delivered(pod) == {"value": value}]
 
 
 async def metric(api, name):

@@ -1,0 +1,31 @@
+"""Writes a value by each route, and finds the pods that get it."""
+
+from __future__ import annotations
+
+import base64
+
+from node.delivery import policy
+
+from .canary_steps import PATH
+from .rotation_steps import NAME
+
+PODS = [f"api-{number}" for number in range(12)]
+WAYS = ("put", "patch", "apply")
+
+
+async def write(api, way, value, query="", **more):
+    body = {"fields": {"value": base64.b64encode(value).decode()}, **more}
+    if way == "apply":
+        return await api.call("POST", f"/v1/apply{query}", {"secrets": [{"name": NAME, **body}]})
+    return await api.call(way.upper(), PATH, body)
+
+
+def holders(api, value):
+    """Return the pods to which the store delivers this value."""
+    record, now_ms = api.node.store.get(NAME), api.node.clock.wall_ms()
+
+    def delivered(pod):
+        due = policy.version_for(record, "payments", "api", pod, False, now_ms)
+        return None if due.deleted else api.node.keyring.open_value(NAME, due.generation, due.write_id, due.sealed)
+
+    return [pod for pod in PODS if delivered(pod) == {"value": value}]
