@@ -8,6 +8,7 @@ is substituted. No message quotes a line, name or value, because any of them may
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import Final
 
 from sidecar.settings import saved_text
@@ -17,6 +18,7 @@ from statefulset.cli.input import files
 from statefulset.client.errors import ClientError, usage
 
 MAX_ASSIGNMENTS: Final = 10_000
+_MAX_ERRORS: Final = 64
 _NAME: Final = r"(?:export[^\S\n]+)?(?P<name>[A-Za-z0-9._-]++)="
 _QUOTED: Final = r"""'[^']*+'|"(?>[^"\\]++|\\.)*+\""""
 _BLANK: Final = re.compile(r"(?>[ \t\r\n]++|#[^\n]*+)*+")
@@ -102,7 +104,7 @@ def parse(data: bytes) -> tuple[list[tuple[str, bytes]], list[str]]:
             None if assignment is None else _parse_value(assignment["value"], commented=bool(assignment["comment"]))
         )
         if assignment is None or parsed is None:
-            raise _assignment_error(line_number, structure.line_of(text[start:], 0).rstrip(" \t\r"), assignment)
+            raise _error_for_all(dict(_errors_from(text, start, line_number)))
         # `parsed` is the unquoted value and its causes for warnings.
         for cause in (*parsed[1], *_name_warnings(assignment["name"], repeated=assignment["name"] in fields)):
             lines_by_cause.setdefault(cause, []).append(str(line_number))
@@ -114,6 +116,40 @@ def parse(data: bytes) -> tuple[list[tuple[str, bytes]], list[str]]:
         raise usage("the .env file has no line NAME=VALUE", "comments and empty lines are ignored")
     notes = [f"line {output.few(lines, 5)} of the .env file has {cause}" for cause, lines in lines_by_cause.items()]
     return list(fields.items()), notes
+
+
+def _errors_from(text: str, start: int, line_number: int) -> Iterator[tuple[int, ClientError]]:
+    """Yield the line and the error of each refused assignment from `start` on, so that one edit can correct all."""
+    errors = 0
+    for _ in range(MAX_ASSIGNMENTS):
+        assignment = _ASSIGNMENT.match(text, start)
+        line_end = text.find("\n", start) + 1 or len(text)
+        if assignment is None or _parse_value(assignment["value"], commented=bool(assignment["comment"])) is None:
+            line = structure.line_of(text[start:line_end], 0).rstrip(" \t\r")
+            yield line_number, _assignment_error(line_number, line, assignment)
+            errors += 1
+            has_open_quote = assignment is None and (line.count('"') % 2 or line.count("'") % 2)
+            if has_open_quote or errors == _MAX_ERRORS:  # after an open quote, the next lines may be part of a value
+                return
+        blank = _BLANK.match(text, line_end if assignment is None else assignment.end())
+        assert blank is not None
+        line_number += text.count("\n", start, blank.end())
+        start = blank.end()
+        if start == len(text):
+            return
+
+
+def _error_for_all(errors: dict[int, ClientError]) -> ClientError:
+    """Return the first line's error. If there are more, its hint has the remedy for each line."""
+    first = next(iter(errors.values()))
+    if len(errors) == 1:
+        return first
+    lines_by_hint: dict[str, list[str]] = {}
+    for number, error in errors.items():
+        lines_by_hint.setdefault(error.hint, []).append(str(number))
+    remedies = [f"line {', '.join(lines)}: {hint}" for hint, lines in lines_by_hint.items()]
+    others = output.counted(len(errors) - 1, "later line is", "later lines are")
+    return usage(f"{first.message}; {others} refused too", "; ".join(remedies))
 
 
 def _parse_value(written: str, *, commented: bool) -> tuple[str, list[str]] | None:

@@ -162,3 +162,11 @@ def test_values_without_a_warning_match_what_a_shell_reads(quote, text, comment)
     if not notes:
         shell = subprocess.run(["/bin/sh", "-c", f'{line}printf %s "$A"'], capture_output=True, check=True, env={})
         assert shell.stdout == dict(fields)["A"]
+
+
+def test_one_hint_has_the_remedy_for_every_refused_line():
+    text = f'A=1\nB="${{A}}"\nC="two\nlines"\n# note\nD={CANARY} x\nE="${{A}}"\nF="open\n{CANARY}\n'
+    error = refused(text.encode())
+    assert error.message.startswith("line 2 ")
+    assert error.message.endswith("3 later lines are refused too")
+    assert re.findall(r"line ([\d, ]+):", error.hint) == ["2, 7", "6", "8"]
