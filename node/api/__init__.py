@@ -7,7 +7,7 @@ secrets.py    writes one secret; apply.py writes many, and rotate.py rotates one
               _batch_rights.py checks the permissions for the secrets of an apply
               _always_canary.py adds the canary that a secret requires
 values.py     decrypts stored values; secret_reads.py and views.py serve only metadata
-              _authorship.py, _restored_versions.py and _version_changes.py tell who wrote a version, and what changed
+              _authorship.py and _version_changes.py tell who wrote each version, and what it changed
 workloads.py  explains grants and rollouts; privacy.py hides the pods of other namespaces
 cluster.py    serves status, size and keys; quotas.py, metrics.py and recovery.py serve what they name
 backup.py     streams backups; restore.py restores one
