@@ -33,6 +33,7 @@ from node.crypto.key_metadata import KeyMetadata
 from node.crypto.key_transfer import KeyTransfer
 from node.crypto.keyring import Keyring
 from node.delivery.explain import Explainer
+from node.delivery.first_set import Newcomers
 from node.delivery.hub import Hub
 from node.delivery.members import Members
 from node.delivery.rollout import affected_receipts
@@ -204,6 +205,7 @@ class App:
             store=lambda: self.keyring.store,
             inherits=self.keyring.inherits,
             confirm=self._is_current,
+            can_fill_vacancy=Newcomers(self.tokens.kube_api, self.store.canaries).can_fill_vacancy,
         )
 
     async def _is_current(self, timeout: float) -> bool:

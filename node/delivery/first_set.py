@@ -11,11 +11,21 @@ A new pod also waits while the leader may be about to admit it to a canary.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+import contextlib
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, NamedTuple
+from urllib.parse import urlencode
+
+import msgspec
 
 from node.clock import Clock
 from node.errors import Retry
+from node.model import kube_paths
+from node.model._lenient import Part, convert
+from node.model._timestamps import milliseconds
+from node.model._workload import Metadata
+from node.store.records import Record
+from node.tokens.kube_api import ApiUnavailable, KubeApi
 from node.tokens.verify import Workload
 from sidecar.wire import messages as m
 
@@ -29,7 +39,9 @@ MAX_ADMISSION_SECONDS: Final = 30.0
 """How long a pod waits for a canary. A busy or new leader needs seconds, and a pod that it misses costs an eviction."""
 _ADMISSION_POLLS: Final = 20
 _ADMISSION_POLL_SECONDS: Final = 0.1
-"""All polls together must be shorter than the time that a sidecar waits for its WELCOME."""
+_LOOKUP_SECONDS: Final = 1.0
+"""This and all polls together must be shorter than the time that a sidecar waits for its WELCOME."""
+_MAX_RESPONSE_BYTES: Final = 4 << 20
 
 
 class Attempts(NamedTuple):
@@ -37,6 +49,49 @@ class Attempts(NamedTuple):
 
     first: float
     latest: float
+
+
+class _Pod(Part, frozen=True):
+    metadata: Metadata = Metadata()
+
+
+class _PodList(Part, frozen=True):
+    items: tuple[_Pod, ...] = ()
+
+
+class Newcomers:
+    """Compares new pods with the vacancies of the secrets that `canaries` returns.
+
+    A pod's token has only its name, which can also fit a workload with a shorter name. And a pod that was created
+    before the vacancy opened, such as the replacement after an undo, cannot fill it. The API server knows both.
+    """
+
+    def __init__(self, api: KubeApi, canaries: Callable[[], Iterable[Record]]) -> None:
+        self._api = api
+        self._canaries = canaries
+
+    async def can_fill_vacancy(self, namespace: str, pod: str, uid: str) -> bool:
+        """Return whether the leader could admit this pod. If the pod cannot be read, that is assumed."""
+        metadata = await self._read(namespace, pod, uid)
+        if metadata is None:
+            return True
+        workload = f"{namespace}/{metadata.canary_workload.kind_and_name}"
+        created_ms = milliseconds(metadata.creation_timestamp)
+        first_pods = (first for record in self._canaries() if record.trying for first in record.trying.first_pods)
+        return any(
+            first.is_vacant and first.workload == workload and created_ms > first.after_ms for first in first_pods
+        )
+
+    async def _read(self, namespace: str, pod: str, uid: str) -> Metadata | None:
+        # A node may list pods, but not get one.
+        path = f"{kube_paths.PODS.within(namespace)}?{urlencode({'fieldSelector': kube_paths.by_name(pod)})}"
+        with contextlib.suppress(ApiUnavailable, TimeoutError, msgspec.DecodeError):
+            async with asyncio.timeout(_LOOKUP_SECONDS):
+                status, _, body = await self._api.request("GET", path, most=_MAX_RESPONSE_BYTES)
+            if status == 200:
+                listed = convert(msgspec.json.decode(body), _PodList).items
+                return next((each.metadata for each in listed if each.metadata.uid == uid), None)
+        return None
 
 
 class FirstSet:
@@ -49,11 +104,14 @@ class FirstSet:
         clock: Clock,
         is_applier: Callable[[str, str, m.Hello], bool] = lambda *_: False,
         awaits_first_pod: Callable[[str, str, str, str], bool] = lambda *_: False,
+        can_fill_vacancy: Callable[[str, str, str], Awaitable[bool]] | None = None,
     ) -> None:
         """`confirm(timeout)` returns whether this node has applied everything that was committed, or raises Retry.
         `stale()` returns whether it has no quorum or is lagging. `is_applier` takes a namespace and a service account,
-        and `awaits_first_pod` also the name and the UID of a pod.
+        and `awaits_first_pod` also the name and the UID of a pod. `can_fill_vacancy` takes a pod's namespace, name and
+        UID. It is more exact, and slower.
         """
+        self._can_fill_vacancy = can_fill_vacancy
         self._is_applier = is_applier
         self._awaits_first_pod = awaits_first_pod
         self._confirm = confirm
@@ -93,8 +151,15 @@ class FirstSet:
         """Wait until a canary has decided whether this is the first pod of its workload. Raises Retry."""
         if not (workload.pod and workload.pod_uid):
             return
+        pod = workload.namespace, workload.serviceaccount, workload.pod, workload.pod_uid
+        if not self._awaits_first_pod(*pod):
+            return
+        # The leader evicts no pod while one is starting, so a pod that waited in vain would hold up the canary too.
+        can_fill_vacancy = self._can_fill_vacancy
+        if can_fill_vacancy and not await can_fill_vacancy(workload.namespace, workload.pod, workload.pod_uid):
+            return
         for _ in range(_ADMISSION_POLLS):
-            if not self._awaits_first_pod(workload.namespace, workload.serviceaccount, workload.pod, workload.pod_uid):
+            if not self._awaits_first_pod(*pod):
                 return
             await asyncio.sleep(_ADMISSION_POLL_SECONDS)
         if not self._has_waited(self._unadmitted, (workload.namespace, workload.pod_uid), MAX_ADMISSION_SECONDS):

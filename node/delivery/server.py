@@ -94,6 +94,7 @@ class DeliveryServer:
         inherits: Callable[[str], bool] = lambda _: False,
         confirm: Callable[[float], Awaitable[bool]] = always_up_to_date,
         revocations: Revocations | None = None,
+        can_fill_vacancy: Callable[[str, str, str], Awaitable[bool]] | None = None,
     ) -> None:
         """Assemble the listener. It learns the state of the node through these functions:
 
@@ -106,6 +107,7 @@ class DeliveryServer:
         - `store()` returns the ID of the store, or "" while it is unknown.
         - `inherits(store)` returns whether this store was restored from that one.
         - `confirm(timeout)` returns whether this node has applied everything that was committed.
+        - `can_fill_vacancy(namespace, pod, uid)` returns whether a canary could admit a new pod as its first.
         """
         self._host = host
         self._wanted_port = port
@@ -129,7 +131,7 @@ class DeliveryServer:
         )
         self.is_large_store = False
         """Whether all nodes together have so many pods that new streams are slow. members.py sets it."""
-        first_set = FirstSet(confirm, stale, clock, hub.is_applier, hub.awaits_first_pod)
+        first_set = FirstSet(confirm, stale, clock, hub.is_applier, hub.awaits_first_pod, can_fill_vacancy)
         self._greeter = Greeter(
             node, check, first_set, self._runner, self._roster, self._refusals, limits, lambda: self.is_large_store
         )
