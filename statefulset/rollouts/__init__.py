@@ -7,5 +7,6 @@ holders.py           says which pods use which version; kept_values.py finds val
 pending_restarts.py  says which restarts a rollout waits for; whole_restarts.py names those without a first pod
 evidence.py          says what each pod proves about a value, with _holds.py, _slow_probes.py and notify_checks.py
 _present_value.py    says whether checks or pods already fail with the value from before a canary
+_obstacles.py        reads from Events why a workload gets no new pods
 crashes.py           finds workloads that fail with a version, as does hung_pods.py; gather_crashes.py reads for both
 """

@@ -71,12 +71,14 @@ def watch(
     progress of a canary, and `until` is one more reason to return. The undo of the `reverted` canary is ignored.
     """
     from statefulset.rollouts import evidence, rollouts
+    from statefulset.rollouts._obstacles import Obstacles
     from statefulset.rollouts.pending_restarts import PendingRestarts
 
     last_printed = ""
     patience = Patience(deadline)
     undo_due = math.inf
     restarts = PendingRestarts()
+    obstacles = Obstacles(client)
     while True:
         progress = _without_undo(rollouts.ask(client, name), reverted)
         interval = POLL_INTERVAL_SECONDS
@@ -105,6 +107,8 @@ def watch(
             if progress.version > polled_version:  # its restarts are not known yet
                 continue
             interval = CENSUS_INTERVAL_SECONDS
+        for line in obstacles.news(progress, time.monotonic()):
+            output.note(line)
         if _has_ended(progress) or until(progress) or seconds_left <= 0:
             return progress
         last_printed = _status.print_progress(progress, story, last_printed, time.monotonic())
