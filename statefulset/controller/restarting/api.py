@@ -3,7 +3,8 @@
 Every method may raise UnavailableError and ForbiddenError, unless it only reports.
 
 A *workload* is given as its kind and name, such as ("Deployment", "web"). It is restarted by setting the annotation
-RESTARTED_AT in its pod template, as `kubectl rollout restart` does.
+RESTARTED_AT in its pod template, as `kubectl rollout restart` does. Nodes of all releases read that annotation, and the
+admission policies allow no other, so it is used even if the workload's manifest sets it too.
 """
 
 from __future__ import annotations
@@ -22,10 +23,12 @@ from statefulset.controller.restarting.plan import RESTARTED_AT, Metadata, Workl
 from statefulset.controller.trouble import Trouble
 from statefulset.injector.patch import INJECTED
 from statefulset.injector.restart import REPLICA_SET, WORKLOADS, owner
-from statefulset.kube import pod_status
+from statefulset.installation import APPLIED
+from statefulset.kube import ownership, pod_status
 from statefulset.kube.api import NAMES_ONLY, Api, utc_now
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.kube.objects import write_event
+from statefulset.rollouts._obstacles import RESTART_CONTESTED
 
 log = logging.getLogger("safe-control")
 
@@ -33,6 +36,8 @@ MAX_PODS_PER_WORKLOAD: Final = 5
 """How many pods of one workload get an Event."""
 MAX_WORKLOADS_PER_PASS: Final = 10
 """How many workloads get Events in one reconciliation. The Lease is renewed only between tasks."""
+_MAX_OWNERSHIP_ATTEMPTS: Final = 10
+"""A restart makes the workload's controller update its status several times in a row."""
 _EVICTION_LABELS: Final = {"raftsafe.io/eviction": "true"}
 """The admission policies of 0.7.0 require it. They apply while any store of the cluster has them."""
 
@@ -45,6 +50,22 @@ def may_restart(api: Api, namespace: str) -> bool:
 def may_evict(api: Api, namespace: str) -> bool:
     """Return whether the installation lets safe-control evict the pods of a namespace, as it does from 0.7.0."""
     return api.allowed("SelfSubjectAccessReview", {"resourceAttributes": restart_rights.to_evict(namespace)})
+
+
+def _owns_restart(entry: Mapping[str, Any]) -> bool:
+    """Return whether an entry of `managedFields` has the annotation RESTARTED_AT of the pod template."""
+    fields = entry.get("fieldsV1") or {}
+    for key in "spec", "template", "metadata", "annotations":
+        fields = fields.get(f"f:{key}") or {}
+    return f"f:{RESTARTED_AT}" in fields
+
+
+def _may_revert_restart(entry: Mapping[str, Any]) -> bool:
+    """Helm and kubectl apply only when somebody runs them, and a dashboard's restart button applies no manifest."""
+    if not _owns_restart(entry) or entry["manager"] == "helm" or entry["manager"].startswith("kubectl"):
+        return False
+    own_annotations = entry["fieldsV1"].get("f:metadata", {}).get("f:annotations", {})
+    return entry.get("operation") == "Apply" or f"f:{APPLIED}" in own_annotations
 
 
 class Namespace:
@@ -97,7 +118,48 @@ class Namespace:
             "metadata": {"resourceVersion": document["metadata"]["resourceVersion"]},
             "spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: moment}}}},
         }
-        return self._api.patch(self.path(workload), body) is not None
+        patched = self._api.patch(self.path(workload), body)
+        if patched is None:
+            return False
+        try:
+            self._give_up_ownership(workload, patched)
+            self._warn_of_rival(workload, document)
+        except (ForbiddenError, UnavailableError) as error:  # the restart itself has succeeded
+            log.warning("%s %s/%s: %s may conflict later: %s", workload[0], self.name, workload[1], RESTARTED_AT, error)
+        return True
+
+    def _give_up_ownership(self, workload: Workload, patched: Mapping[str, Any]) -> None:
+        """Leave the annotation without an owner, so that a server-side apply, as by Helm 4, can set it again.
+
+        A write always makes its author an owner, so this takes a second one.
+        """
+        document: Mapping[str, Any] | None = patched
+        for _ in range(_MAX_OWNERSHIP_ATTEMPTS):
+            if document is None:
+                return
+            managers = ownership.managers(document)
+            others = [entry for entry in managers if entry["manager"] != ownership.MANAGER or not _owns_restart(entry)]
+            if others == managers:
+                return
+            metadata = {"resourceVersion": document["metadata"]["resourceVersion"], "managedFields": others}
+            if self._api.patch(self.path(workload), {"metadata": metadata}) is not None:
+                return
+            document = self.read(workload)
+        raise UnavailableError("the workload keeps changing")
+
+    def _warn_of_rival(self, workload: Workload, before: Mapping[str, Any]) -> None:
+        """Record an Event if a tool that may repair drift has applied the annotation from a manifest."""
+        rivals = [entry["manager"] for entry in ownership.managers(before) if _may_revert_restart(entry)]
+        if not rivals:
+            return
+        message = (
+            f"{rivals[0]} applies the annotation {RESTARTED_AT}, with which raftsafe restarts the pods; if it reverts "
+            "that, as with self-heal, a restart or a canary cannot end; remove the annotation from the manifest, or "
+            "give it another name there"
+        )
+        kind, name = workload
+        trouble = Trouble(self.name, name, before["metadata"].get("uid") or "", RESTART_CONTESTED, message)
+        write_event(self._api, event_schedule.event(trouble, utc_now(), "apps/v1", kind))
 
     def evict(self, pod: Metadata) -> bool:
         """Evict the pod, and return False if it is gone. Raises ThrottledError if a disruption budget forbids that."""

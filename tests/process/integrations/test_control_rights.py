@@ -209,6 +209,28 @@ def test_safe_control_restarts_undoes_and_evicts(plane, controls, namespace):
     assert not shop.evict(pod)
 
 
+@pytest.mark.parametrize(("manager", "is_rival"), [("helm", False), ("argocd-controller", True)])
+def test_a_manifest_that_sets_the_restart_annotation_can_be_applied_after_restarts(plane, controls, manager, is_rival):
+    labels = {"app": manager}
+
+    def apply_on_server(moment):
+        template = {"metadata": {"labels": labels, "annotations": {RESTARTED_AT: moment}}, "spec": POD}
+        document = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": manager}}
+        document["spec"] = {"selector": {"matchLabels": labels}, "template": template}
+        (plane.folder / "chart.json").write_text(json.dumps(document))
+        plane.shell(f"kubectl -n shop apply --server-side --field-manager {manager} -f chart.json")
+
+    workload = "Deployment", manager
+    shop = Namespace(api_of(plane, controls["raftsafe"]), "shop")
+    apply_on_server("first release")
+    for moment in ("2030-01-01T00:00:00Z", "2030-01-02T00:00:00Z"):
+        assert shop.set_restarted_at(workload, shop.read(workload), moment)
+    apply_on_server("second release")
+    assert shop.read(workload)["spec"]["template"]["metadata"]["annotations"] == {RESTARTED_AT: "second release"}
+    events = plane.shell(f"kubectl -n shop events --for deployment/{manager}")
+    assert ("RestartContested" in events) == is_rival
+
+
 def test_safe_control_creates_its_lease_and_certificate(plane, controls):
     api = api_of(plane, controls["vault"])
     assert Lease(api, "vault", "one").campaign()
