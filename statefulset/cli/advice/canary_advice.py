@@ -23,6 +23,7 @@ from node.model.evidence import Gap, NotHeld
 from node.model.pods import has_probe, holds, probes_only_port
 from node.model.renamed import accept_keywords
 from node.model.workloads import not_replaced
+from statefulset.cli.advice import _held_traffic
 from statefulset.client import canaries
 from statefulset.client.decoding import amended
 from statefulset.client.merge import Rollout, full_name
@@ -52,6 +53,8 @@ class ClusterView:
     """The namespaces whose workloads safe-control is known not to restart."""
     left_out: frozenset[str] = frozenset()
     """The namespaces of which some pods or workloads are missing because of their size."""
+    services: Mapping[str, Sequence[Document]] = field(default_factory=dict)
+    """By namespace, for those with pods that hold. A namespace is missing if its Services could not all be read."""
 
 
 class Advice(NamedTuple):
@@ -104,6 +107,7 @@ def advise(rollout: Rollout, cluster: ClusterView, consumers: Consumers | None =
         *_describe_untried(rollout, witnesses),
         *evidence.describe_gaps(rollout, consumers),
         *evidence.grouped(_find_risks(rollout, cluster, restarted - whole_restarts.with_first_pod(consumers))),
+        *evidence.grouped(_find_held_traffic(rollout, cluster)),
         *(f"the risks of a restart are not all known: {why_left_out(each)}" for each in sorted(cluster.left_out)),
     ]
     wave_pods = sum(1 for witness in witnesses if not witness.facts.pinned and witness.is_running)
@@ -151,6 +155,17 @@ def _consumers_in(cluster: ClusterView, rollout: Rollout) -> Iterator[Consumer]:
                 may_restart=pod.namespace not in cluster.without_permission,
                 not_replaced=why if kept else "",
             )
+
+
+def _find_held_traffic(rollout: Rollout, cluster: ClusterView) -> Iterator[tuple[str, str]]:
+    """Yield the subject and the rest of each warning about traffic that a hold does not stop."""
+    for pod in startup_pods(rollout):
+        details = cluster.pods.get(full_name(pod))
+        if details is None or not (pod.holds and pod.tries_at_startup):
+            continue
+        kind, name = details.workload
+        for warning in _held_traffic.describe(details.pod, kind, details.document, cluster.services.get(pod.namespace)):
+            yield f"{kind} {pod.namespace}/{name}", warning
 
 
 def _find_risks(rollout: Rollout, cluster: ClusterView, restarted: set[str]) -> Iterator[tuple[str, str]]:

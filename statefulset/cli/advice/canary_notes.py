@@ -184,7 +184,7 @@ def _describe_hold(consumers: Consumers) -> str:
 
 
 def view_cluster(session: Session, store_namespace: str, rollout: Rollout) -> ClusterView:
-    """Read the pods that use a secret only at startup, their workloads, and the permission to restart them."""
+    """Read the pods that use a secret only at startup, their workloads and Services, and the right to restart them."""
     startup = canary_advice.startup_pods(rollout)
     pods: dict[str, PodDetails] = {}
     budget = Budget()
@@ -193,11 +193,26 @@ def view_cluster(session: Session, store_namespace: str, rollout: Rollout) -> Cl
         with contextlib.suppress(ForbiddenError, UnavailableError):
             pods.update(_read_pods(session, namespace, account, budget))
     namespaces = {pod.namespace for pod in startup if pod.tries_at_startup} - {HIDDEN}
+    services = {}
+    for namespace in sorted({pod.namespace for pod in startup if pod.holds} - {HIDDEN}):
+        with contextlib.suppress(ForbiddenError, UnavailableError):
+            services[namespace] = _read_services(session, namespace, budget)
+    left_out = frozenset(namespace for _, namespace in budget.left_out)
     return ClusterView(
         pods,
         frozenset(name for name in namespaces if _lacks_permission(session, store_namespace, name)),
-        frozenset(namespace for _, namespace in budget.left_out),
+        left_out,
+        {namespace: listed for namespace, listed in services.items() if namespace not in left_out},
     )
+
+
+def _read_services(session: Session, namespace: str, budget: Budget) -> list[dict[str, Any]]:
+    services = []
+    for service in session.items(kube_paths.SERVICES.within(namespace)):
+        service["metadata"].pop("managedFields", None)
+        if budget.admits("canary", namespace, service):
+            services.append(service)
+    return services
 
 
 def _read_pods(session: Session, namespace: str, account: str, budget: Budget) -> Iterator[tuple[str, PodDetails]]:
