@@ -95,6 +95,8 @@ class CanaryStory:
         elif not self._stages and _is_choosing_first_pod(rollout, rollout.canary):
             lines.append(_Line("choosing", "waiting for a pod that can go first, which usually takes up to 20 s"))
         lines += _held_pods(rollout)
+        if shortcut := describe_shortcut(rollout):
+            lines.append(_Line("shortcut", shortcut))
         lines += (_Line(text, text) for text in _describe_holdups(rollout))
         news = [line for line in lines if line.event not in self._told]
         if not news and now >= self._quiet_until and summary not in self._told:
@@ -174,6 +176,24 @@ def describe_pause(rollout: Rollout) -> str:
     text = f"version {version} is only in {pods}"
     without_pod = canaries.name_workloads(each.workload for each in rollout.pause.workloads or () if not each.pod)
     return f"{text}, and in no pod of {without_pod}" if without_pod else text
+
+
+def describe_shortcut(rollout: Rollout) -> str:
+    """Tell somebody whose previous value is revoked how to skip the rest; "" until a held pod has passed its check.
+
+    The check of a pod that the user may not see is another team's, and may not use the value at all.
+    """
+    if not rollout.tried or rollout.is_paused:
+        return ""
+    pods = [pod for pod in rollout.counted if pod.connected]
+    passed = sorted(full_name(pod) for pod in pods if pod.verified and pod.namespace != HIDDEN)
+    is_disputed = any(pod.well is False and (pod.in_canary or pod.started_on_trial) for pod in pods)
+    if not passed or is_disputed:
+        return ""
+    return (
+        f"{passed[0]} has passed its check with version {rollout.version}; only if the previous value has stopped "
+        f"working, skip the rest of the canary: safe rollout promote {rollout.name} --if-version {rollout.version}"
+    )
 
 
 def _held_pods(rollout: Rollout) -> Iterator[_Line]:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from node.model.answers_consumers import Consumers
 from statefulset import output
 from statefulset.cli.rollouts import _table
+from statefulset.cli.rollouts._canary_story import describe_shortcut
 from statefulset.cli.rollouts._summary import applier_cause, on_undone_version, summarize
 from statefulset.client import appliers, canaries
 
@@ -74,6 +75,8 @@ def note_what_is_awaited(progress: Rollout) -> None:
         output.note("hint: if no pod starts, the Events of its namespace and `safe doctor` show why")
     for line in _describe_blocking(progress):
         output.note(line)
+    if shortcut := describe_shortcut(progress):
+        output.note(shortcut)
     if progress.canary is not None:
         # Without the consumers, each pod counts as a workload, and the table has listed them all.
         for sentence in _present_value.describe_failing_checks(progress, Consumers())[:1]:

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 from msgspec.structs import replace
 
-from node.model.answers import Applying, Canary, CanaryWorkload, Standing
+from node.model.answers import HIDDEN, Applying, Canary, CanaryWorkload, Standing
 from node.model.answers_consumers import Consumers
 from statefulset.cli import options
 from statefulset.cli.commands import rollout
@@ -259,3 +259,30 @@ def test_a_wave_is_told_while_a_verified_pod_is_observed(wait):
     pods = [replace(new("web-d"), verified=True), pod("cache-0", 2, in_canary=True)]
     _, story = wait([first_pod(pods, "observed", 80), EVERYWHERE])
     assert "wave 1 of 1: shop/cache-0 gets it, and must stay healthy for at least 5 s" in story
+
+
+SHORTCUT = f"safe rollout promote {NAME} --if-version 2"
+VERIFIED = replace(new("web-d"), verified=True)
+
+
+def test_promote_is_named_once_and_only_after_the_held_pod_has_passed(wait):
+    held = replace(new("web-d"), held="verify has not answered yet", held_version=2)
+    observed = [first_pod([*KEPT, VERIFIED], "observed", seconds) for seconds in (89, 88)]
+    _, lines = wait([first_pod([*KEPT, held], "starting"), *observed, EVERYWHERE])
+    (advice,) = (line for line in lines if SHORTCUT in line)
+    assert advice.startswith("shop/web-d has passed its check with version 2; only if the previous value has stopped")
+    assert "is Ready" in lines[lines.index(advice) - 1]
+
+
+@pytest.mark.parametrize(
+    ("pods", "is_named"),
+    [
+        ([VERIFIED], True),
+        ([new("web-d")], False),
+        ([replace(VERIFIED, namespace=HIDDEN)], False),
+        ([VERIFIED, replace(new("worker-a"), well=False)], False),
+    ],
+)
+def test_promote_needs_a_passed_check_that_no_pod_contradicts(wait, pods, is_named):
+    _, lines = wait([first_pod([*KEPT, *pods], "observed", 80)], "--timeout", "1")
+    assert any(SHORTCUT in line for line in lines) == is_named
