@@ -44,6 +44,7 @@ def secret(
         index=record.index,
         canary=visible_canary,
         untried=record.mark == UNTRIED,
+        no_canary=record.no_canary or UNSET,
         rotation=visible_rotation or UNSET,
         applying=applying(record, wall_ms),
     )

@@ -125,6 +125,7 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
         canary=pod_filter.canary(record),
         applying=views.applying(record, api.services.clock.wall_ms()),
         untried=record.mark == UNTRIED,
+        no_canary=record.no_canary or UNSET,
         skipped=pod_filter.workloads(call.name, views.skipped(record)),
         waiting=pod_filter.workloads(call.name, waiting),
         # A pod with only an init container is listed separately once it has a version.

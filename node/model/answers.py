@@ -49,6 +49,7 @@ Workloads = Annotated[tuple[str, ...], doc("namespace/serviceaccount; either par
 Untried = Annotated[
     bool, doc("It went to all pods without the canary that it should have had: none could test it, or it was skipped.")
 ]
+NoCanary = Annotated[bool, doc("Only if it is `untried` because it was written with `no_canary`.")]
 
 
 class FirstPod(Answer, frozen=True, kw_only=True):
@@ -380,6 +381,7 @@ class Secret(Attributes, frozen=True, kw_only=True, dict=True):
         | UnsetType
     ) = UNSET
     risks: Annotated[LoginRisks, doc("Only with risks=true, an applier and generated fields.")] | UnsetType = UNSET
+    no_canary: NoCanary | UnsetType = UNSET
 
 
 class Page(Answer, frozen=True, kw_only=True):
@@ -576,6 +578,7 @@ class Rollout(Answer, frozen=True, kw_only=True):
         int, doc("The last version whose canary has passed while this node was the leader; 0 if it knows none.")
     ] = 0
     pause: Annotated[Pause, doc("Only while the canary is paused. Only the leader reports it.")] | UnsetType = UNSET
+    no_canary: NoCanary | UnsetType = UNSET
 
 
 class Problem(Answer, frozen=True, kw_only=True):

@@ -173,6 +173,8 @@ def describe_skipped(skipped: Sequence[CanaryWorkload], namespace: str = "") -> 
     return list(filter(None, lines))
 
 
-def describe_untried(version: int) -> str:
+def describe_untried(version: int, no_canary: bool = False) -> str:
+    if no_canary:
+        return f"version {version} goes to all pods untested, because it was written with --no-canary"
     promoted = ", or it was promoted before one had" if version > 1 else ""
     return f"version {version} goes to all pods untested, because no pod could test it first{promoted}"

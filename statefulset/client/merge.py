@@ -198,6 +198,8 @@ class Rollout:
     """The workloads of `restarting` that are known, as namespace/Kind/name."""
     blocking: Sequence[str] = ()
     """The pods of `restarting` that are not Ready, and so keep their StatefulSet from replacing any."""
+    no_canary: bool = False
+    """Whether the version is `untried` because its writer has skipped the canary."""
 
     @property
     def is_held(self) -> bool:
@@ -361,6 +363,7 @@ def rollout(answers: Sequence[NodeRollout], failures: Sequence[Failure] = ()) ->
         canary=newest.canary,
         init_pods=sidecars(init_pods),
         untried=newest.untried,
+        no_canary=bool(newest.no_canary),
         applying=newest.applying or None,
         waiting=leader.waiting,
         skipped=newest.skipped,

@@ -8,6 +8,7 @@ from typing import Final
 from node.errors import describe_unexpected
 from statefulset import output
 from statefulset.doctor.checks import (
+    _holds,
     _reveal,
     _swap,
     appliers,
@@ -62,6 +63,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     crashes.crashes,
     workloads.sidecars,
     canaries.canaries,
+    _holds.holds,
     rotations.rotations,
     appliers.appliers,
     appliers.logins_at_risk,

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from node.model import kube_paths, requests, routes
 from node.model.answers import Secret
+from node.model.answers_changes import AppliedSecret
 from statefulset import DOCS, output
 from statefulset.cli import answers, batches
 from statefulset.cli.advice import cluster_notes
@@ -64,6 +65,15 @@ def _belongs_to(release: Release, secret: Mapping[str, Any]) -> bool:
     return annotations.get(ownership.RELEASE) == release.name and namespace == release.namespace
 
 
+def _only_ends_undo(prediction: AppliedSecret) -> bool:
+    """With `always_canary`, applying the stored values writes a version if that ends the report of an undo.
+
+    During a canary, the values from before it have nothing to try either, but then some pods have others.
+    """
+    has_canary = prediction.in_progress and prediction.in_progress.canary
+    return prediction.result == "updated" and prediction.nothing_to_try and not has_canary
+
+
 class Copies:
     """The Kubernetes Secret and the store's secret of one name, as they were when the command began."""
 
@@ -110,6 +120,8 @@ class Copies:
         predictions = batches.predict(self._client, [batch])
         result = predictions[0].result if predictions else "unknown"
         if result in ("unchanged", "changed"):  # neither makes a new version, so the values are equal
+            return
+        if predictions and _only_ends_undo(predictions[0]):
             return
         if result == "unknown" and stored.version == 1:  # as after an earlier run
             output.note(f"warning: you may not read {self.name} in the store, so only its sizes were compared")

@@ -9,6 +9,7 @@ from typing import Final
 
 from node.model import shell
 from statefulset import DOCS, output
+from statefulset.advice import _unused_holds
 from statefulset.cli.moves import _deletion, _plan
 from statefulset.cli.moves._cluster import Cluster
 from statefulset.cli.moves._own_file import OtherFile, warn_of_other_releases
@@ -26,9 +27,11 @@ from statefulset.doctor.moves.gathering import gather
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import Scene
 from statefulset.injector import pods, tools
+from statefulset.injector.annotations import PREFIX
 from statefulset.injector.entrypoint import Entrypoint
 
 _CHECKS_THAT_NEED_THE_IMPORT: Final = ("secrets", "writers")
+_VERIFY: Final = PREFIX + "verify"
 _FAILED_CHECK_HINT: Final = "resolve each FAIL, and repeat this command"
 
 
@@ -69,6 +72,8 @@ class Move:
         for name in self.names:
             writes = "still writes" if plan.result.secret(name) else "does not write"
             output.say(f"the chart {writes} the Secret {name}")
+        for secret in self.secrets:
+            _warn_of_unused_hold(secret, plan.result)
         output.say(f"next: {self.helm.next_step(plan.result)}")
         if is_repeated:
             for secret in self.secrets:
@@ -239,6 +244,19 @@ def _any_replaces(name: str, workloads: Collection[Workload]) -> bool:
 def _accounts_that_need(name: str, release: Release) -> set[str]:
     """A shared setting also annotates pods that do not refer to the Secret. Their service accounts get no grant."""
     return {each.account for each in release.workloads if name in each.referenced and name in each.replaced}
+
+
+def _warn_of_unused_hold(secret: Copies, release: Release) -> None:
+    if secret.stored and secret.stored.always_canary:
+        return
+    titles = []
+    for workload in release.workloads:
+        holds = "hold=yes" in workload.annotations.get(_VERIFY, "").split()
+        if holds and secret.name in workload.referenced:
+            titles.append(workload.source.title)
+    if titles:
+        problem = f"a write of {secret.name} without a canary would reach {output.few(titles, 5)} unchecked"
+        output.note(f"warning: {problem}, despite `hold=yes`; {_unused_holds.remedy(secret.name)}")
 
 
 def _require_entrypoints(plan: Plan, failures: Mapping[str, Sequence[str]]) -> None:

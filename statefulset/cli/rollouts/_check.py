@@ -85,6 +85,8 @@ def _why_no_canary(client: Client, secret: Secret) -> str:
     """Say how the newest version came to be without a canary, as far as the history shows."""
     if secret.version == 1:
         return "is its first, which has no canary"
+    if secret.no_canary:
+        return "went to all pods untried: it was written with --no-canary"
     if secret.untried:
         return "went to all pods untried: it was promoted, or no pod could try it"
     versions = {each.version: each for each in client.get(routes.HISTORY, secret.name).data.versions}

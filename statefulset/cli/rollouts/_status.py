@@ -50,7 +50,9 @@ def print_rollout(progress: Rollout) -> None:
 
 def _print_untried(progress: Rollout) -> None:
     """Print what the canary has not tried: the whole version, workloads or fields."""
-    if progress.untried:
+    if progress.no_canary:
+        output.say(canaries.describe_untried(progress.version, no_canary=True))
+    elif progress.untried:
         skipped = "its canary was skipped, so pods will get this version untested"
         output.say(skipped if progress.unused or progress.is_held else canaries.describe_untried(progress.version))
     for line in (*canaries.describe_skipped(progress.skipped), *progress.unproved):

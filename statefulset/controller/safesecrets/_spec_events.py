@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from node.model.answers import Secret
 from statefulset import output
 from statefulset.client import _accounts
 from statefulset.controller.safesecrets import _ownership
@@ -30,12 +31,13 @@ def with_notes(resource: Resource, status: Mapping[str, Any]) -> dict[str, Any]:
     return _ownership.without(status, *notes) | {field: True for field, is_true in notes.items() if is_true}
 
 
-def warnings(resource: Resource) -> dict[str, str]:
+def warnings(resource: Resource, stored: Secret | None) -> dict[str, str]:
     """Return the warnings about what has changed since the notes were written, by the reason of their Event."""
     spec = resource["spec"]
     notes = resource["status"]
     found = {}
-    if notes.get(_HAS_CANARY) and not spec.get("canary"):
+    is_required = stored is not None and stored.always_canary
+    if notes.get(_HAS_CANARY) and not spec.get("canary") and not is_required:
         found["CanaryRemoved"] = (
             "`canary: true` was removed from the spec, so new values reach all pods at once; "
             "to keep it, pass --canary to `safe seal`"

@@ -88,12 +88,12 @@ def _describe_step(secret: str, canary: Canary, namespace: str, name: str, uid: 
     return Trouble(namespace, name, uid, reason, f"{secret}: {description}")
 
 
-def untried_event(secret: str, version: int, uid: str, now: str) -> dict[str, Any]:
-    """Return the Event for a version that no pod could try. `uid` is that of its SafeSecret, or "" if unknown. The
+def untried_event(secret: str, version: int, uid: str, now: str, no_canary: bool = False) -> dict[str, Any]:
+    """Return the Event for a version that no pod has tried. `uid` is that of its SafeSecret, or "" if unknown. The
     Event's name is the same for every caller.
     """
     namespace, _, name = secret.partition("/")
-    trouble = Trouble(namespace, name, uid, "CanaryUntried", f"{secret}: {describe_untried(version)}")
+    trouble = Trouble(namespace, name, uid, "CanaryUntried", f"{secret}: {describe_untried(version, no_canary)}")
     metadata = {"name": f"{event_schedule.name_prefix(name)}.untried.{version}", "namespace": namespace}
     event_type = "Normal" if version == 1 else "Warning"  # a first version is never tried
     return event_schedule.event(trouble, now, API_VERSION, KIND) | {"metadata": metadata, "type": event_type}
@@ -166,7 +166,7 @@ class CanaryEvents:
             secret = self._store.get(routes.GET_SECRET, name, queries.GetQuery(consistency="local"))
             if secret.untried:
                 path = kube_paths.EVENTS.within(name.partition("/")[0])
-                self._api.create(path, untried_event(name, secret.version, "", utc_now()))
+                self._api.create(path, untried_event(name, secret.version, "", utc_now(), bool(secret.no_canary)))
         except ClientError as error:
             if error.code != "not_found":
                 raise
