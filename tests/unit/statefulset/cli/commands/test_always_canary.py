@@ -80,11 +80,12 @@ def test_put_cannot_turn_it_off(safe, kubernetes):
 
 @each_write
 def test_write_says_that_it_got_a_canary(safe, kubernetes, words, stdin):
-    kubernetes.add(verify=True, holds=True)
+    kubernetes.add(notify="http", verify=True, holds=True)
+    kubernetes.add(notify="http", verify=True, holds=True)
     safe("patch", NAME, "--always-canary")
     said = safe(*words, stdin=stdin).error
     assert "is tried in a canary" in said
-    assert "safe rollout status" in said
+    assert "one pod gets it first" in said
     assert REMEDY not in said
 
 
