@@ -38,7 +38,17 @@ UNKNOWN_OUTCOME: Final = "unknown_outcome"
 """The change may still take effect."""
 NODE_TOKEN_REJECTED: Final = "node_token_rejected"  # noqa: S105 - a code
 """The API server rejects the node's own token."""
-SUBCODES: Final = (LEVEL_TOO_LOW, UNKNOWN_QUERY, UNKNOWN_KEY, UNKNOWN_ROUTE, UNKNOWN_OUTCOME, NODE_TOKEN_REJECTED)
+TOO_MANY_REVIEWS: Final = "too_many_reviews"
+"""The permissions for a batch could not all be reviewed in time. The node remembers its answers for some seconds."""
+SUBCODES: Final = (
+    LEVEL_TOO_LOW,
+    UNKNOWN_QUERY,
+    UNKNOWN_KEY,
+    UNKNOWN_ROUTE,
+    UNKNOWN_OUTCOME,
+    NODE_TOKEN_REJECTED,
+    TOO_MANY_REVIEWS,
+)
 
 
 class SafeError(Exception):

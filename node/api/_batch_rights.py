@@ -14,14 +14,14 @@ from msgspec.structs import replace
 
 from node.api import auth, context
 from node.api.interfaces import Services
-from node.errors import Rejected, Retry
+from node.errors import TOO_MANY_REVIEWS, Rejected, Retry
 from node.model import routes
 from node.model.requests import Declared
 from node.model.routes import Need
 
 _PUT: Final = (routes.CREATE, routes.UPDATE, routes.UPDATE_GRANT)
 _READ: Final = (routes.GET, routes.GET_VALUE)
-_SECONDS_TO_ANSWER: Final = 0.5
+_SECONDS_TO_ANSWER: Final = 0.75
 """No further secret is reviewed this close to the deadline, so that the response can still name the cause."""
 _SHARE_FOR_READS: Final = 0.5
 """How much of a dry run's remaining time goes to finding the values that it may compare."""
@@ -114,4 +114,5 @@ def _out_of_time_error(checked: int, total: int) -> Retry:
         hint=f"nothing was changed; split the file into parts of at most {_SECRETS_IN_TIME} secrets, or bind the "
         "ClusterRole raftsafe-editor to the user with a ClusterRoleBinding",
         after=1.0,
+        subcode=TOO_MANY_REVIEWS,
     )

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 
-from node.errors import UNKNOWN_OUTCOME
+from node.errors import TOO_MANY_REVIEWS, UNKNOWN_OUTCOME
 from sidecar.wire import _sentences
 from statefulset.client.errors import infer_subcode
 
@@ -19,6 +19,8 @@ SLOW_CONNECT_SECONDS: Final = 4.0
 """The longer timeout after no server could be reached in time, because the network or this host may be slow."""
 READ_SECONDS: Final = 6.0
 """The timeout for a response. A node ends every request itself after 5 seconds."""
+_NODE_DEADLINE_SECONDS: Final = 5.0
+"""That deadline of a node."""
 BACKOFF_SECONDS: Final = (0.1, 1.0)
 """The first and the longest pause after all servers have failed. An election takes about half a second."""
 
@@ -117,6 +119,8 @@ class Retries:
         """How many attempts failed because the token was not valid according to the node's clock."""
         self._hurried = False
         """Whether the latest attempt had less than the normal connection timeout."""
+        self._has_continued_reviews = False
+        """Whether a node has had its second chance to review the permissions of a batch."""
 
     def record(self, failure: Failure) -> None:
         """Record that the latest attempt failed."""
@@ -140,6 +144,8 @@ class Retries:
         attempt gets at least 0.05 seconds, even at the deadline.
         """
         seconds_left = self._deadline - now
+        if self._round and self._round[-1].subcode == TOO_MANY_REVIEWS:
+            return self._continue_reviews(seconds_left)
         # A round tries each server once, and this one is over.
         if self._next == len(self._servers):
             needs_slow_round = self._connect == CONNECT_SECONDS and may_be_slow(self._round)
@@ -165,6 +171,13 @@ class Retries:
             min(self._connect, max(CONNECT_SECONDS, attempt_seconds), max(seconds_left, 0.05)),
             max(0.05, min(READ_SECONDS, attempt_seconds)),
         )
+
+    def _continue_reviews(self, seconds_left: float) -> Attempt | Stop:
+        """Ask the same node once more, at once. Another node would start over, and so would this one after a pause."""
+        if self._has_continued_reviews or seconds_left < _NODE_DEADLINE_SECONDS:
+            return Stop((self._round[-1],), self._unsure)
+        self._has_continued_reviews = True
+        return Attempt(self._servers[self._next - 1], self._connect, min(READ_SECONDS, seconds_left))
 
     def _is_retry_pointless(self) -> bool:
         """Return whether this round's failures show that another round would not help.

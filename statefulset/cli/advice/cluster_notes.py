@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from node.model import kube_paths, routes
 from statefulset import output
 from statefulset.advice import _workload_notes
+from statefulset.cli.advice import _many_namespaces
 from statefulset.client.errors import ClientError, Tolerating
 from statefulset.client.together import BackgroundCall
 from statefulset.kube.errors import ForbiddenError, UnavailableError
@@ -31,6 +32,7 @@ _GRACE_SECONDS: Final = 1.0
 """How long a command waits after its write for a lookup that it has started before."""
 _ROTATION_SECONDS: Final = 30.0
 """How long it waits for the users of a secret that rotates, which the user needs to know before a login ends."""
+_INJECTED: Final = "raftsafe.io/injected"
 _KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Pod")
 
 
@@ -65,7 +67,10 @@ def warn_of_readers(client: Client, grants: Mapping[str, Collection[str]]) -> No
         from statefulset.advice import unrequested  # slow to import
 
         namespaces = {grant.partition("/")[0] for workloads in grants.values() for grant in workloads}
-        pods = (pod for namespace in namespaces for pod in _injected_pods(tunnel, namespace))
+        pods: Iterable[dict[str, Any]] | None
+        pods = _many_namespaces.objects(tunnel, kube_paths.PODS, namespaces, labelSelector=_INJECTED)
+        if pods is None:
+            pods = (pod for namespace in namespaces for pod in _injected_pods(tunnel, namespace))
         readers = (reader for pod in pods for reader in unrequested.readers([pod], tunnel.namespace))
         for line in unrequested.describe(readers, grants):
             yield f"warning: {line}; {unrequested.REMEDY}"
@@ -96,16 +101,28 @@ def warn_of_accounts(client: Client, grants: Mapping[str, Collection[str]]) -> N
     namespaces = {grant.partition("/")[0] for each in grants.values() for grant in each if "*" not in grant}
 
     def find(tunnel: Tunnel) -> Iterator[object]:
-        accounts = {}
-        for namespace in sorted(namespaces):
-            with contextlib.suppress(ForbiddenError):
-                listed = tunnel.user.session.items(kube_paths.SERVICE_ACCOUNTS.within(namespace))
-                accounts[namespace] = {each["metadata"]["name"] for each in listed}
+        accounts = _accounts_by_namespace(tunnel, namespaces)
         for name, added in grants.items():
             yield from _workload_notes.about_accounts(name, added, accounts)
 
     if namespaces:
         _print_lookup(client, find, "the service accounts exist")
+
+
+def _accounts_by_namespace(tunnel: Tunnel, namespaces: set[str]) -> dict[str, set[str]]:
+    """Return the names of the service accounts in each of these namespaces in which the user may list them."""
+    accounts: dict[str, set[str]] = {}
+    everywhere = _many_namespaces.objects(tunnel, kube_paths.SERVICE_ACCOUNTS, namespaces)
+    if everywhere is not None:
+        accounts = {namespace: set() for namespace in namespaces}
+        for each in everywhere:
+            accounts[each["metadata"]["namespace"]].add(each["metadata"]["name"])
+        return accounts
+    for namespace in sorted(namespaces):
+        with contextlib.suppress(ForbiddenError):
+            listed = tunnel.user.session.items(kube_paths.SERVICE_ACCOUNTS.within(namespace))
+            accounts[namespace] = {each["metadata"]["name"] for each in listed}
+    return accounts
 
 
 class SecretUsers:
@@ -123,14 +140,14 @@ class SecretUsers:
 
     def _find_after_token(self, tunnel: Tunnel, namespace: str) -> dict[str, set[str]]:
         tunnel.token()  # the write may have to request it, and would open another connection beside these lists
-        return self._find(tunnel, namespace, is_rotation=False)
+        return self._find(tunnel, {namespace}, is_rotation=False)
 
-    def _find(self, tunnel: Tunnel, namespace: str, *, is_rotation: bool) -> dict[str, set[str]]:
-        """Return the workloads that use each Kubernetes Secret of a namespace."""
-        return _workload_notes.secret_users(self._list_objects(tunnel, namespace, is_rotation=is_rotation))
+    def _find(self, tunnel: Tunnel, namespaces: set[str], *, is_rotation: bool) -> dict[str, set[str]]:
+        """Return the workloads that use each Kubernetes Secret of these namespaces."""
+        return _workload_notes.secret_users(self._list_objects(tunnel, namespaces, is_rotation=is_rotation))
 
     def _list_objects(
-        self, tunnel: Tunnel, namespace: str, *, is_rotation: bool
+        self, tunnel: Tunnel, namespaces: set[str], *, is_rotation: bool
     ) -> Iterator[tuple[str, dict[str, Any]]]:
         """Yield each workload and pod with its kind, and remember the kinds that the user may not list."""
         # Jobs and injected pods are many, and rarely add a user, so only a rotation waits for their lists.
@@ -139,12 +156,17 @@ class SecretUsers:
             resource = kube_paths.PODS if kind == "Pod" else kube_paths.workloads(kind)
             query = {"resourceVersion": "0"}  # the API server then answers from its cache
             if kind == "Pod" and not is_rotation:
-                query["labelSelector"] = "!raftsafe.io/injected"
-            try:
-                for body in tunnel.user.session.items(resource.within(namespace), **query):
-                    yield kind, body
-            except ForbiddenError:
-                self._refused.append(f"you may not read {resource.plural} in {namespace}")
+                query["labelSelector"] = f"!{_INJECTED}"
+            everywhere = _many_namespaces.objects(tunnel, resource, namespaces, **query)
+            if everywhere is not None:
+                yield from ((kind, body) for body in everywhere)
+                continue
+            for namespace in sorted(namespaces):
+                try:
+                    for body in tunnel.user.session.items(resource.within(namespace), **query):
+                        yield kind, body
+                except ForbiddenError:
+                    self._refused.append(f"you may not read {resource.plural} in {namespace}")
 
     def warn(self, secrets: Mapping[str, bool], *, is_rotation: bool) -> None:
         """Name the users of these secrets, each given with whether it has an applier.
@@ -154,13 +176,12 @@ class SecretUsers:
         question = f"a workload still uses the Kubernetes Secret {output.few(sorted(secrets), 5)}"
 
         def find(tunnel: Tunnel) -> Iterator[object]:
-            users: dict[str, set[str]] = {}
-            for namespace in sorted({name.partition("/")[0] for name in secrets}):
-                # The early lookup has left out objects that a rotation needs.
-                if namespace in self._started and not is_rotation:
-                    users |= self._started[namespace].result()
-                else:
-                    users |= self._find(tunnel, namespace, is_rotation=is_rotation)
+            namespaces = {name.partition("/")[0] for name in secrets}
+            # The early lookup has left out objects that a rotation needs.
+            early = set() if is_rotation else namespaces & self._started.keys()
+            users = self._find(tunnel, namespaces - early, is_rotation=is_rotation)
+            for namespace in early:
+                users |= self._started[namespace].result()
             for name in sorted(secrets):
                 yield from _workload_notes.about_secret_users(name, users.get(name, ()), has_applier=secrets[name])
             if is_rotation and self._refused:
@@ -237,7 +258,13 @@ def _print_lookup(
 def _safe_secrets(tunnel: Tunnel, names: set[str]) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the name and the SafeSecret of each of these secrets that has one which the user may read."""
     session = tunnel.user.session
-    for namespace in sorted({name.partition("/")[0] for name in names}):
+    namespaces = {name.partition("/")[0] for name in names}
+    everywhere = _many_namespaces.objects(tunnel, kube_paths.SAFE_SECRETS, namespaces)
+    if everywhere is not None:
+        by_name = {f"{each['metadata']['namespace']}/{each['metadata']['name']}": each for each in everywhere}
+        yield from ((name, by_name[name]) for name in sorted(names & by_name.keys()))
+        return
+    for namespace in sorted(namespaces):
         path = kube_paths.SAFE_SECRETS.within(namespace)
         wanted = [name.partition("/")[2] for name in names if name.startswith(f"{namespace}/")]
         with contextlib.suppress(ForbiddenError):
@@ -260,7 +287,7 @@ def _injected_pods(tunnel: Tunnel, namespace: str, **query: str) -> Iterator[dic
     """Yield the injected pods of a namespace, or of all for `*`, if the user may list them."""
     path = kube_paths.PODS.matching(namespace)
     with contextlib.suppress(ForbiddenError):
-        yield from tunnel.user.session.items(path, labelSelector="raftsafe.io/injected", **query)
+        yield from tunnel.user.session.items(path, labelSelector=_INJECTED, **query)
 
 
 def _read(client: Client, name: str) -> Secret | None:

@@ -194,3 +194,15 @@ def test_an_attempt_that_the_deadline_cuts_short_does_not_hide_the_answer_before
     a_round(retries, now, lambda server: Failure(kind, server, "timed out"))
     end = retries.next(10.0)
     assert end.best().kind == ("answered" if now > 9 else kind) and end.unsure == (kind == "lost")
+
+
+@pytest.mark.parametrize(("timeout", "attempts"), [(8, 1), (10, 2), (600, 2)])
+def test_a_batch_with_too_many_reviews_stays_on_its_node_and_ends_with_that_cause(timeout, attempts):
+    retries = Retries(SERVERS, 1, 0.0, timeout, patient=True)
+    failure = Failure("answered", SERVERS[1], "not all were checked", subcode="too_many_reviews")
+    asked = []
+    while isinstance(step := retries.next(4.3 * len(asked)), Attempt):
+        asked.append(step.server)
+        retries.record(failure)
+    assert asked == [SERVERS[1]] * attempts
+    assert step == Stop((failure,), unsure=False)
