@@ -9,6 +9,7 @@ from types import ModuleType
 import pytest
 
 from node.store.levels import RELEASES
+from sidecar.settings import _route
 from sidecar.settings import environment as of_sidecar
 from sidecar.wire import reasons
 from statefulset.cli import group
@@ -41,7 +42,7 @@ def text(module: ModuleType) -> str:
 @pytest.mark.parametrize(
     ("title", "sources"),
     [
-        ("Sidecar", [of_sidecar]),
+        ("Sidecar", [of_sidecar, _route]),
         ("safe-control", [of_control, start]),
         ("Command line", [connection, discovery, group]),
     ],
