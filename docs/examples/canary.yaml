@@ -22,7 +22,7 @@ spec:
         raftsafe.io/inject: "true"
         raftsafe.io/replace-secrets: payments
         raftsafe.io/notify: restart
-        raftsafe.io/verify: http GET http://127.0.0.1:8080/checkout within=5 hold=yes
+        raftsafe.io/verify: ":8080/checkout"
     spec:
       serviceAccountName: web
       terminationGracePeriodSeconds: 1
@@ -51,6 +51,7 @@ spec:
                       self.end_headers()
 
               HTTPServer(("", 8080), Shop).serve_forever()
+          ports: [{containerPort: 8080}]
           env:
             - name: API_KEY
               valueFrom:

@@ -95,7 +95,7 @@ class Reader:
         return pods
 
     def try_wrong_key(self, put: Step, status: Step) -> None:
-        """One pod starts with the key, and never becomes Ready. Two old pods stay Ready throughout."""
+        """One pod starts with the key, and never becomes Ready. All old pods stay Ready throughout."""
         before, seen = self.pods(), set[str]()
         always_ready = set(before)
         ever_ready = set[str]()
@@ -112,7 +112,7 @@ class Reader:
             (first,) = set(re.findall(r"was undone: [\w-]+/([\w-]+): ", printed))
             self.namespace.wait("the pod with the wrong key is gone", lambda: first not in self.pods(), pause=1)
             after = self.wait_for_replicas()
-        require(len(always_ready) == REPLICAS - 1, f"of the old pods, these stayed Ready: {always_ready}")
+        require(len(always_ready) == REPLICAS, f"of the old pods, these stayed Ready: {always_ready}")
         removed = seen - before.keys() - after.keys()
         require(removed == {first}, f"these new pods were removed again: {removed}")
         require(first not in ever_ready, f"{first} was Ready with the wrong key")
@@ -127,7 +127,7 @@ class Reader:
 
 
 def readme(namespace: Namespace) -> None:
-    """A wrong key reaches one of three pods, and is undone."""
+    """A wrong key reaches one additional pod, and is undone."""
     with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
         reader = Reader(namespace, Path(folder))
         reader.deploy(README)

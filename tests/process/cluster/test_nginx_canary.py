@@ -26,6 +26,7 @@ import yaml
 
 from statefulset.dev.harness import DevCluster, Options
 from statefulset.dev.processes import Program, bound
+from statefulset.injector.merge import merge_options
 
 from ...fakes.reserved_port import reserved_ports
 from ..integrations.programs import CACHE, HOST, ROOT, blocks
@@ -67,12 +68,10 @@ class Pod:
         directory.mkdir()
 
     def sidecar_settings(self) -> dict[str, str]:
-        annotations = yaml.safe_load(POD_TEMPLATE)["metadata"]["annotations"]
-        return {
-            "SAFE_RENDER": annotations["raftsafe.io/render"],
-            "SAFE_NOTIFY": annotations["raftsafe.io/notify"].replace("nginx", f"{self.directory}/nginx.pid"),
-            "SAFE_VERIFY": annotations["raftsafe.io/verify"].replace(":8080", f":{self.port}"),
-        }
+        template = yaml.safe_load(POD_TEMPLATE.replace("8080", str(self.port)))
+        options, _ = merge_options(template, template["metadata"]["annotations"], {}, "demo")
+        notify = options.environment["SAFE_NOTIFY"].replace("nginx", f"{self.directory}/nginx.pid")
+        return {**options.environment, "SAFE_NOTIFY": notify, "SAFE_POD_IP": HOST}
 
     @contextlib.contextmanager
     def running(self, mount: Path, backend_port: int) -> Iterator[None]:
@@ -163,7 +162,7 @@ def continuous_requests(pods: dict[str, Pod]) -> Iterator[dict[str, set[int]]]:
 
 def normalized(lines: list[str]) -> list[str]:
     """Remove what differs between runs: the pod that goes first, and its port."""
-    return [re.sub(r"(?<=demo/web-)\d|(?<=127\.0\.0\.1:)\d+", "N", line) for line in lines]
+    return [re.sub(r"(?<=demo/web-)\d|(?<=GET :)\d+", "N", line) for line in lines]
 
 
 def type_command(cluster: Cluster, line: str) -> list[str]:
