@@ -95,8 +95,7 @@ class CanaryStory:
         elif not self._stages and _is_choosing_first_pod(rollout, rollout.canary):
             lines.append(_Line("choosing", "waiting for a pod that can go first, which usually takes up to 20 s"))
         lines += _held_pods(rollout)
-        if shortcut := describe_shortcut(rollout):
-            lines.append(_Line("shortcut", shortcut))
+        lines += _shortcut(rollout)
         lines += (_Line(text, text) for text in _describe_holdups(rollout))
         news = [line for line in lines if line.event not in self._told]
         if not news and now >= self._quiet_until and summary not in self._told:
@@ -194,6 +193,12 @@ def describe_shortcut(rollout: Rollout) -> str:
         f"{passed[0]} has passed its check with version {rollout.version}; only if the previous value has stopped "
         f"working, skip the rest of the canary: safe rollout promote {rollout.name} --if-version {rollout.version}"
     )
+
+
+def _shortcut(rollout: Rollout) -> Iterator[_Line]:
+    text = describe_shortcut(rollout)
+    if text:
+        yield _Line("shortcut", text)
 
 
 def _held_pods(rollout: Rollout) -> Iterator[_Line]:
