@@ -97,3 +97,18 @@ def test_secret_of_a_former_store_is_reported_as_missing(memory):
     place(files, "a/y", 1, b"1", store="new", former=frozenset({"a/x"}))
     pod = Settings("run", "/x", render=tuple(render_rules.parse_env("x").values()))
     assert in_use.usage(pod, files.manifest, "a").missing == ("a/x",)
+
+
+def test_another_value_under_the_same_number_is_not_called_in_use(memory):
+    files = opened(memory)
+    place(files, "a/x", 2, b"wrong")
+    assert place(files, "a/x", 2, b"wrong") == {}
+    assert place(files, "a/x", 2, b"right") is None
+
+
+def test_the_write_times_of_versions_outlast_a_restart(memory):
+    changes = {"a/x": Secret("a/x", 1, 1, {"value": b"1"}, 1234), "a/y": Secret("a/y", 1, 1, {"value": b"1"})}
+    opened(memory).apply(FilesUpdate(changes, 1, True, {}), "a", {}, False)
+    assert opened(memory).manifest.written == {"a/x": 1234}
+    place(opened(memory), "a/x", 2, b"from an older node")
+    assert opened(memory).manifest.written == {}

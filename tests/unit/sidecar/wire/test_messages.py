@@ -185,3 +185,14 @@ def test_the_largest_receipt_is_one_frame(count):
     report = dataclasses.replace(report, notify_check=text, omitted=dict.fromkeys(longest, MAX_NUMBER))
     [(_, body)] = FrameReader().feed(m.pack(m.Receipt(1, dict.fromkeys(longest, MAX_NUMBER), "", 1, report)))
     assert m.Receipt.from_body(body).report.started == (started if count == MAX_STARTED else None)
+
+
+def test_write_times_are_optional_and_fit_the_longest_hello():
+    longest = [f"{'n' * 63}/{number:0>253}" for number in range(names.MAX_SECRETS)]
+    hello = m.Hello((1,), "t" * m.MAX_TOKEN, "p", "i", "a", 0, dict.fromkeys(longest, MAX_NUMBER))
+    assert "written" not in hello.to_body()
+    hello = dataclasses.replace(hello, written=dict.fromkeys(longest[1:], MAX_NUMBER))
+    [(_, body)] = FrameReader().feed(m.pack(hello))
+    assert m.Hello.from_body(body) == hello
+    with pytest.raises(ProtocolError, match="one entry for each secret"):
+        m.Hello.from_body({**body, "written": [1]})
