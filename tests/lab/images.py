@@ -33,10 +33,10 @@ def build(source: Path, *options: str, names: Sequence[str] = ()) -> list[str]:
     return _twice(script, "-b", base_image(source), *ca, *options, *(names or names_in(source))).split()
 
 
-def from_dockerfile(folder: Path, image: str) -> str:
-    """Build a Dockerfile whose argument BASE names a Debian image, and return the image's ID."""
+def from_dockerfile(folder: Path, image: str, *more: str) -> str:
+    """Build a Dockerfile whose argument BASE names a Debian image, and return its ID. `more`: options of buildah."""
     options = ["-q", "--layers", "--isolation=chroot", "--format=docker", "--build-arg", f"BASE={base_image(ROOT)}"]
-    return _twice("buildah", "bud", *options, "-t", image, folder).split()[-1]
+    return _twice("buildah", "bud", *options, *more, "-t", image, folder).split()[-1]
 
 
 def saved(image: str, archive: Path) -> Path:
