@@ -1,7 +1,7 @@
-"""Runs the shop's tests side by side, and prints the failed requests and the seconds of each run.
+"""Runs the shop's tests side by side, and prints the failed requests, the failed jobs and the seconds of each run.
 
 Other arguments go to pytest: `-k` selects tests, `-s` shows each command as it runs, and `--hold no` runs the
-comparison without `hold=yes`. If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used.
+comparison without a hold. If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used.
 Otherwise, a lab is started and removed. Exit code 3: this host cannot run the lab.
 """
 
@@ -16,7 +16,8 @@ from typing import Final
 
 from ...lab import host
 from ..applications.__main__ import prepare
-from .shop import HERE, load_image
+from ..applications.load import say
+from .servers import HERE, SERVERS, load_jobs_image
 
 TESTS_PER_CPU: Final = 4
 """With more at once, pods start so slowly that a right key misses Helm's timeout."""
@@ -27,9 +28,9 @@ PYTEST: Final = (
 )
 
 
-def count_tests(arguments: list[str]) -> int:
+def selected_tests(arguments: list[str]) -> list[str]:
     listing = host.run(*PYTEST, *arguments, "--collect-only", "--verbosity=-1")
-    return sum("::" in line for line in listing.splitlines())
+    return [line for line in listing.splitlines() if "::" in line]
 
 
 def main() -> int:
@@ -37,10 +38,15 @@ def main() -> int:
     host.check()
     if not host.HELM[4].exists():
         raise host.UnavailableError("the shop needs Helm 4 (`tests/lab/install-helm`)")
-    workers = min(count_tests(arguments), TESTS_PER_CPU * len(os.sched_getaffinity(0)))
+    selected = selected_tests(arguments)
+    workers = min(len(selected), TESTS_PER_CPU * len(os.sched_getaffinity(0)))
     with contextlib.ExitStack() as closing:
         store = prepare(closing)
-        load_image(store.lab)
+        load_jobs_image(store.lab)
+        for server in SERVERS:
+            if any(server.name in test for test in selected):
+                say(f"building and loading {server.image}")
+                server.load_image(store.lab)
         tests = subprocess.run([*PYTEST, f"--numprocesses={workers}", *arguments], check=False)
     return int(tests.returncode != 0)  # pytest has a code 3 too
 

@@ -16,12 +16,18 @@ from .shop import Shop
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--hold", choices=["yes", "no"], default="yes", help="no: leave hold=yes out, for comparison")
+    parser.addoption("--hold", choices=["yes", "no"], default="yes", help="no: check without a hold, for comparison")
 
 
 @pytest.fixture
 def hold(pytestconfig: pytest.Config) -> bool:
     return pytestconfig.getoption("hold") == "yes"
+
+
+@pytest.fixture
+def only_with_hold(hold: bool) -> None:
+    if not hold:
+        pytest.skip("this test has no comparison without a hold")
 
 
 @pytest.fixture

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import os
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -11,10 +12,11 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from ... import waiting
+from ..applications.load import REQUEST_PAUSE_SECONDS
 from ..applications.pods import Pods
 from ..healing.store import Store
 from .pipeline import ROLES, Pipeline, Step
-from .traffic import OK, Traffic
+from .traffic import OK, Traffic, failures_among
 
 PASSED: Final = 0
 UNDONE: Final = 1
@@ -32,6 +34,10 @@ class Run:
     name: str
     requests: int = 0
     failures: Counter[str] = field(default_factory=Counter)
+    jobs: list[bool] = field(default_factory=list)
+    """Whether each job succeeded."""
+    load: float = 0
+    """The host's load average over the last five minutes."""
     seconds: float = 0
     """How long the block took, unless it sets a more exact time."""
     remark: str = ""
@@ -39,6 +45,9 @@ class Run:
     def __str__(self) -> str:
         parts = [f"{self.name}: {self.seconds:.0f} s", f"{self.failures.total()} of {self.requests} requests failed"]
         parts += [f"{count} with {answer}" for answer, count in self.failures.items()]
+        if self.jobs:
+            parts.append(f"{self.jobs.count(False)} of {len(self.jobs)} jobs failed")
+        parts.append(f"load {self.load:.0f}")
         if self.remark:
             parts.append(self.remark)
         return "; ".join(parts)
@@ -75,11 +84,19 @@ class Environment:
         """Run kubectl as the cluster's admin. What the team does goes through `ci`."""
         return self.store.lab.kubectl("-n", self.namespace, *arguments)
 
-    def send_requests(self, path: str = "/checkout") -> None:
+    def address(self) -> str:
+        """Return the IP address of the Service `web`."""
+        return self.kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}")
+
+    def send_requests(self, path: str = "/checkout", pause_seconds: float = REQUEST_PAUSE_SECONDS) -> None:
         """Send requests through the Service `web`, from its first success until the test ends."""
-        address = self.kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}")
+        address = self.address()
         until(lambda: self.traffic.request(address, path) == OK, "the Service responds")
-        self._closing.enter_context(self.traffic.flowing(address, path))
+        self._closing.enter_context(self.traffic.flowing(address, path, pause_seconds))
+
+    def jobs(self) -> list[bool]:
+        """Return whether each background job so far succeeded."""
+        return []
 
     def follow(self) -> Step:
         return self.ci.run(f"safe rollout status {self.secret} --wait")
@@ -95,17 +112,21 @@ class Environment:
 
     @contextlib.contextmanager
     def measured(self, name: str) -> Iterator[Run]:
-        """Count the seconds and the requests of the block. The suite prints them, also if the test fails."""
+        """Count the block's seconds, requests and jobs. The suite prints them, also if the test fails."""
         run = Run(name)
         self.runs.append(run)
         began = time.monotonic()
-        first_request = len(self.traffic.answers)
+        first_request = len(self.traffic.requests)
+        first_job = len(self.jobs())
         try:
             yield run
         finally:
             run.seconds = run.seconds or time.monotonic() - began
-            run.failures = self.traffic.failures(since=first_request)
-            run.requests = len(self.traffic.answers) - first_request
+            run.load = os.getloadavg()[1]
+            run.jobs = self.jobs()[first_job:]
+            answers = self.traffic.answers(since=first_request)
+            run.requests = len(answers)
+            run.failures = failures_among(answers)
             self.ci.log(str(run))
 
     def report(self) -> str:

@@ -1,4 +1,4 @@
-"""The pipelines of docs/git.md, for test_pipelines.py. The web server has `verify`, so they only deploy."""
+"""The pipelines of docs/git.md, for test_pipelines.py. The chart has `verify`, so they only deploy."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ import yaml
 from . import sharing
 from .environment import until
 from .pipeline import Step
-from .release import SECRET, Release, Source, verify
+from .release import HELM_TIMEOUT, SECRET, Release, Source, verify
 from .shop import Shop
 
-HELM_TIMEOUT_SECONDS = 300
+HELM_DEFAULT_SECONDS = 300
 
 
 def seal(release: Release, key: str) -> str:
@@ -34,9 +34,9 @@ def install_chart(shop: Shop) -> Release:
 
 def upgrade_chart(release: Release, key: str) -> Step:
     release.values["safeSecret"] = yaml.safe_load(seal(release, key))["spec"]
-    helm = release.ci.run(release.upgrade("--wait"))
+    helm = release.ci.run(release.upgrade(f"--wait {HELM_TIMEOUT}"))
     if helm.code:
-        assert helm.seconds < HELM_TIMEOUT_SECONDS, "Helm did not learn that the key was undone"
+        assert helm.seconds < HELM_DEFAULT_SECONDS, "Helm did not learn that the key was undone"
     return helm
 
 

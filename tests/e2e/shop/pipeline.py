@@ -20,7 +20,7 @@ from ...lab.lab import Lab
 from ..healing.store import NAMESPACE as STORE_NAMESPACE
 
 ROLES: Final = ("edit", "raftsafe-editor")
-"""In each environment. Kubernetes' `edit` is for Helm, and for a check through `pods/proxy`."""
+"""In each environment. Kubernetes' `edit` is for Helm, and for a check through `pods/exec`."""
 AUDIENCES: Final = ("raftsafe-admin", "https://kubernetes.default.svc.cluster.local")
 """Both the store and the API server must accept the token."""
 

@@ -6,6 +6,7 @@ import enum
 import itertools
 import secrets
 from collections import Counter
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
 
@@ -16,13 +17,20 @@ from ..applications.starts import Starts
 from ..healing.store import Store
 from .environment import Environment, until
 from .pipeline import Pipeline
-from .provider import Provider
+from .provider import Call, Provider
 
 SECRET: Final = "payments"
 WEB_REPLICAS: Final = {"staging": 1, "production": 3}
 DEPLOYMENTS: Final = ("web", "worker")
-JOBS: Final = ("report", "migration")
-INJECTED: Final = {"raftsafe.io/inject": "true", "raftsafe.io/replace-secrets": SECRET}
+INJECTED: Final = {"raftsafe.io/inject": "true", "raftsafe.io/replace-secrets": SECRET, "raftsafe.io/notify": "restart"}
+SHORT_FORM: Final = ":8080/checkout"
+WITHOUT_HOLD: Final = (
+    "http GET http://127.0.0.1:8080/checkout header=Host:shop.example header=X-Forwarded-Proto:https"
+    " within=60 timeout=15"
+)
+"""Without a hold, `within` must cover the warm-up and a slow call."""
+HELM_TIMEOUT: Final = "--timeout 15m"
+"""What docs/git.md recommends."""
 
 
 class Source(enum.StrEnum):
@@ -34,10 +42,11 @@ class Source(enum.StrEnum):
     """The chart's own Secret. The pods have no annotations, as before `safe move`."""
 
 
-def verify(*, hold: bool, within: int = 5, path: str = "/checkout") -> str:
-    """Return a value for the annotation raftsafe.io/verify."""
-    check = f"http GET http://127.0.0.1:8080{path} within={within}"
-    return f"{check} hold=yes" if hold else check
+def verify(*, hold: bool, options: str = "") -> str:
+    """Return a value for the annotation raftsafe.io/verify. The options are those of the short form."""
+    if not hold:
+        return WITHOUT_HOLD
+    return f"{SHORT_FORM} {options}".strip()
 
 
 class Release(Environment):
@@ -48,10 +57,8 @@ class Release(Environment):
         self.name = file.stem
         self.account = f"{namespace}/shop"
         self.values: dict[str, Any] = {
-            "web": {"replicas": WEB_REPLICAS[self.name]},
+            "web": {"replicas": WEB_REPLICAS.get(self.name, 1)},
             "worker": {"replicas": 2},
-            "report": {},
-            "migration": {},
         }
         """`upgrade` writes them to NAME.yaml."""
         self._provider = provider
@@ -74,17 +81,16 @@ class Release(Environment):
     # -- what the team does --
 
     def configure(self, source: Source, verify: str = "") -> None:
-        """Provide the first key, and set the values for it. `verify` is the annotation of the web server."""
+        """Provide the first key, and set the values for it. `verify` is the annotation of all workloads."""
         if source == Source.KUBERNETES:
             self.values["apiKey"] = self.first_key
             return
         self.values["existingSecret"] = SECRET
-        for name in JOBS:
-            self.values[name]["podAnnotations"] = dict(INJECTED)
-        for name in DEPLOYMENTS:
-            self.values[name]["podAnnotations"] = INJECTED | {"raftsafe.io/notify": "restart"}
-        if verify:
-            self.values["web"]["podAnnotations"]["raftsafe.io/verify"] = verify
+        self.values["podAnnotations"] = dict(INJECTED)
+        if verify == WITHOUT_HOLD:
+            self.values["web"]["checkWithoutHold"] = verify
+        elif verify:
+            self.values["podAnnotations"]["raftsafe.io/verify"] = verify
         if source == Source.PUT:
             self.put(self.first_key, f"--for {self.account}")
         else:
@@ -99,7 +105,7 @@ class Release(Environment):
         self.values["safeSecret"] = yaml.safe_load(manifest)["spec"]
         return manifest
 
-    def upgrade(self, options: str = "--wait --rollback-on-failure") -> str:
+    def upgrade(self, options: str = f"--wait --rollback-on-failure {HELM_TIMEOUT}") -> str:
         """Write the values to their file, and return the command that deploys them."""
         self._file.write_text(yaml.safe_dump(self.values))
         return f"helm upgrade --install shop ./chart -n {self.namespace} -f {self._file.name} {options}"
@@ -120,6 +126,14 @@ class Release(Environment):
         """Count, for each workload, the pods in which a process has ever started with this key."""
         return Counter(start.workload for start in set(self._starts.all()) if start.value == key)
 
+    def calls_with(self, key: str) -> list[Call]:
+        return [call for call in self._provider.calls if call.key == key]
+
+    def jobs(self) -> list[bool]:
+        """A job is a call to the provider by a worker, the report or the migration."""
+        own_calls = [call for call in self._provider.calls if call.namespace == self.namespace]
+        return [call.status == HTTPStatus.OK for call in own_calls if call.workload != "web"]
+
     def keys_seen(self) -> set[str]:
         return {start.value for start in self._starts.all()}
 
@@ -132,6 +146,9 @@ class Release(Environment):
     def wait_until_tried(self, key: str) -> None:
         until(lambda: self.reach(key)["web"], f"a web server starts with {key}")
 
+    def have_all_started(self, key: str) -> bool:
+        return all(len(self.pods_with(key, name)) >= self.values[name]["replicas"] for name in DEPLOYMENTS)
+
     def wait_until_all_have(self, key: str) -> None:
         """Wait until the Deployments have only their replicas, all Ready and with this key."""
         replicas = sum(self.values[name]["replicas"] for name in DEPLOYMENTS)
@@ -140,7 +157,7 @@ class Release(Environment):
             holders = sum(len(self.pods_with(key, name)) for name in DEPLOYMENTS)
             return holders == replicas and self.pods.are_ready(replicas)
 
-        until(all_have, f"all pods are Ready with {key}", seconds=180)
+        until(all_have, f"all pods are Ready with {key}", seconds=300)
 
     def report(self) -> str:
         starts = [f"{start.workload} started with {start.value}" for start in self._starts.all()]

@@ -3,42 +3,32 @@
 release.py       one environment's Helm release: its values, its keys, and what its processes saw
 environment.py   a namespace with any web application: its pods, its requests and its measured runs
 pipeline.py      runs shell commands as the CI service account
-provider.py      accepts or rejects keys
+provider.py      accepts or rejects keys, sometimes slowly, and records its calls
 traffic.py       sends requests, and counts the failures
 sharing.py       lets the tests share two CPUs and one store
-chart/, shop.c   the application
+outcomes.py      what is expected after a wrong and after a right key
+servers.py       the images, and the web servers in nextjs/ and rails/
+chart/, jobs.c   the application, whose web server is chart/files/shop.py
 """
 
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import secrets
 import shutil
-import tempfile
 from pathlib import Path
-from typing import Final
+from typing import Any
 
 import yaml
 
-from ...lab import images
-from ...lab.lab import Lab
+from ..applications.load import REQUEST_PAUSE_SECONDS
 from ..applications.starts import Starts
 from ..healing.store import Store
 from . import provider, sharing
-from .environment import Environment
+from .environment import Environment, until
 from .pipeline import Pipeline
 from .release import Release, Source
-
-HERE: Final = Path(__file__).parent
-CODE: Final = (HERE / "shop.c").read_text()
-IMAGE: Final = f"localhost/raftsafe-lab/shop:{hashlib.sha256(CODE.encode()).hexdigest()[:12]}"
-
-
-def load_image(lab: Lab) -> None:
-    if not lab.has_image(IMAGE):
-        with tempfile.TemporaryDirectory(prefix="raftsafe-shop-") as folder:
-            lab.load(images.static(Path(folder, "shop.tar"), IMAGE, "shop", CODE))
+from .servers import HERE, JOBS_IMAGE
 
 
 class Shop:
@@ -65,7 +55,7 @@ class Shop:
         shutil.copytree(HERE / "chart", self.folder / "chart")
         file = self.folder / "chart" / "values.yaml"
         values = yaml.safe_load(file.read_text())
-        values["image"] = IMAGE
+        values["image"] = JOBS_IMAGE
         values["provider"] = {"host": self.provider.host, "port": self.provider.port}
         values["starts"] = str(self._starts)
         file.write_text(yaml.safe_dump(values))
@@ -77,7 +67,7 @@ class Shop:
         return environment
 
     def release(self, name: str) -> Release:
-        """Create the empty namespace of `staging` or `production`, for a test that deploys in its own way."""
+        """Create the empty namespace of a release, for a test that deploys in its own way."""
         namespace = f"{self.name}-{name}"
         starts = Starts(self._starts / namespace)
         starts.folder.mkdir(parents=True)
@@ -90,20 +80,44 @@ class Shop:
         self._closing.enter_context(environment.created())
         self.environments.append(environment)
 
-    def install(self, name: str, source: Source = Source.PUT, verify: str = "", *, at_once: bool = False) -> Release:
-        """Install `staging` or `production` with Helm and its first key, and start its requests.
+    def install(
+        self,
+        name: str,
+        source: Source = Source.PUT,
+        verify: str = "",
+        *,
+        web: dict[str, Any] | None = None,
+        at_once: bool = False,
+    ) -> Release:
+        """Create and deploy `staging` or `production`. `web` has values for the chart's web server."""
+        release = self.release(name)
+        release.values["web"] |= web or {}
+        self.deploy(release, source, verify, at_once=at_once)
+        return release
+
+    def deploy(
+        self,
+        release: Release,
+        source: Source = Source.PUT,
+        verify: str = "",
+        *,
+        at_once: bool = False,
+        pause_seconds: float = REQUEST_PAUSE_SECONDS,
+    ) -> None:
+        """Install a release with Helm and its first key, and start its requests.
 
         `at_once` skips the queue of installations, for a test that others wait for.
         """
         with contextlib.ExitStack() as turn:
             if not at_once:
                 turn.enter_context(sharing.turn_to_install(self.lab))
-            release = self.release(name)
             release.configure(source, verify)
-            self.ci.must(release.upgrade())
+            helm = self.ci.start(release.upgrade())
+            # The warm-up takes no CPU time, so the next installation can begin.
+            until(lambda: helm.done() or release.have_all_started(release.first_key), "all pods start")
+        assert helm.result().code == 0, helm.result().stderr
         release.wait_until_all_have(release.first_key)
-        release.send_requests()
-        return release
+        release.send_requests(pause_seconds=pause_seconds)
 
     def kill_store_node(self, name: str) -> None:
         """Send SIGKILL, so that a leader cannot hand over. Call it within `sharing.disturbed_store`."""

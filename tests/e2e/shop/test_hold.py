@@ -1,6 +1,6 @@
-"""With `hold=yes`, a wrong key fails no request and reaches no worker, and a right key reaches every process.
+"""With the short form, a wrong key fails no request and no job, and a right key reaches every process.
 
-Staging has one web server, and production three. Without `hold`, the same runs must show the failed requests.
+Staging has one web server, and production three. Without a hold, the same runs must show the failed requests.
 """
 
 from __future__ import annotations
@@ -15,36 +15,21 @@ from ...checkout import ROOT
 from ...lab.host import LabError
 from ..applications.pods import is_ready
 from . import sharing
-from .environment import PASSED, UNDONE, Environment, Run, until
-from .release import DEPLOYMENTS, WEB_REPLICAS, Release, Source, verify
+from .environment import PASSED, UNDONE, Environment, until
+from .outcomes import assert_all_have, assert_contained, assert_nothing_failed
+from .release import WEB_REPLICAS, Release, Source, verify
 from .shop import Shop
-from .traffic import KEY_REJECTED, PROVIDER_DOWN
+from .traffic import PROVIDER_DOWN
 
-UNDO_SECONDS = 40
+UNDO_SECONDS = 90
+"""The pod's start, 20 s of warm-up, and the default `within` of 30 s."""
 PASS_SECONDS = 300
 """What Helm and Flux wait by default."""
-LONG_WITHIN = 45
+LONG_WITHIN = "within=45"
 """Keeps a wrong key on trial for long enough that something else can happen meanwhile."""
 
 each_environment = pytest.mark.parametrize("name", WEB_REPLICAS)
 each_source = pytest.mark.parametrize("source", [Source.PUT, Source.SAFESECRET])
-
-
-def assert_contained(release: Release, key: str, run: Run, hold: bool) -> None:
-    if hold:
-        assert not release.traffic.failures()
-        assert set(release.reach(key)) == {"web"}
-    else:
-        assert run.failures[KEY_REJECTED] > 0
-
-
-def assert_all_have(release: Release, key: str) -> None:
-    """The Deployments must have it as soon as the pipeline has ended. Only their old pods may still be terminating."""
-    for name in DEPLOYMENTS:
-        assert len(release.pods_with(key, name)) >= release.values[name]["replicas"]
-    release.wait_until_all_have(key)
-    release.run_report()
-    assert release.reach(key)["report"] == 1
 
 
 @each_environment
@@ -52,6 +37,8 @@ def assert_all_have(release: Release, key: str) -> None:
 def test_wrong_key(shop: Shop, source: Source, name: str, hold: bool):
     release = shop.install(name, source, verify(hold=hold))
     key = release.wrong_key()
+    assert release.traffic.request(release.address(), "/checkout", {"X-Forwarded-Proto": "https"}) == "HTTP 400"
+    assert release.traffic.request(release.address(), "/checkout", {"Host": "shop.example"}) == "HTTP 301"
 
     with sharing.calm_store(shop.lab), release.measured("a wrong key, until its undo") as run:
         if source == Source.PUT:
@@ -79,22 +66,66 @@ def test_right_key(shop: Shop, source: Source, name: str, hold: bool):
     release = shop.install(name, source, verify(hold=hold))
     key = release.right_key()
 
-    with sharing.calm_store(shop.lab), release.measured("a right key") as run:
+    with sharing.calm_store(shop.lab), release.measured("a right key"):
         if source == Source.PUT:
             release.put(key)
         else:
             release.seal(key)
-            # Only a workload that holds is promised to pass within Helm's default timeout.
-            timeout = "" if hold else " --timeout 15m"
-            shop.ci.must(release.upgrade() + timeout)
+            shop.ci.must(release.upgrade())
         status = release.follow()
 
     assert status.code == PASSED
     assert status.stdout.splitlines()[-1].startswith("passed")
     assert_all_have(release, key)
-    assert not release.traffic.failures()
-    if hold:
-        assert run.seconds <= PASS_SECONDS
+    assert_nothing_failed(release)
+
+
+@pytest.mark.usefixtures("only_with_hold")
+def test_without_warm_up_a_key_passes_within_helms_default_timeout(shop: Shop):
+    release = shop.install("production", Source.SAFESECRET, verify(hold=True), web={"warmUpSeconds": 0})
+    key = release.right_key()
+    release.seal(key)
+
+    with sharing.calm_store(shop.lab), release.measured("a right key") as run:
+        shop.ci.must(release.upgrade("--wait --rollback-on-failure"))
+
+    assert release.ci.run(f"safe rollout status {release.secret}").code == PASSED
+    assert_all_have(release, key)
+    assert_nothing_failed(release)
+    assert run.seconds <= PASS_SECONDS
+
+
+def ready_web_servers(release: Release) -> set[str]:
+    pods = [pod for pod in release.pods.existing if pod["metadata"]["labels"]["app"] == "web"]
+    return {pod["metadata"]["name"] for pod in pods if is_ready(pod)}
+
+
+@pytest.mark.usefixtures("only_with_hold")
+def test_a_hold_costs_no_serving_pod(shop: Shop):
+    """Two replicas then survive the loss of one during the hold, although its replacement must warm up."""
+    web = {"replicas": 2, "strategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}}
+    release = shop.install("production", verify=verify(hold=True), web=web)
+    serving: list[int] = []
+    release.pods.on_change = lambda: serving.append(len(ready_web_servers(release)))
+
+    wrong = release.wrong_key()
+    with release.measured("a wrong key") as run:
+        release.put(wrong)
+        assert release.follow().code == UNDONE
+        release.wait_until_all_have(release.first_key)
+        run.remark = f"at least {min(serving)} of 2 web servers were Ready"
+    assert min(serving) == 2
+    assert_contained(release, wrong, run, hold=True)
+
+    wrong = release.wrong_key()
+    with release.measured("a wrong key, and a lost pod") as run:
+        release.put(wrong)
+        release.wait_until_tried(wrong)
+        release.kubectl("delete", "pod", min(ready_web_servers(release)), "--wait=false")
+        assert release.is_rolling_out(), "the pod was lost only after the hold"
+        assert release.follow().code == UNDONE
+        release.wait_until_all_have(release.first_key)
+    assert_contained(release, wrong, run, hold=True)
 
 
 def deploy_during_trial(release: Release, key: str, build: str) -> None:
@@ -108,7 +139,7 @@ def deploy_during_trial(release: Release, key: str, build: str) -> None:
 
 
 def test_deployment_in_the_middle(shop: Shop, hold: bool):
-    production = shop.install("production", verify=verify(hold=hold, within=LONG_WITHIN))
+    production = shop.install("production", verify=verify(hold=hold, options=LONG_WITHIN))
     staging = shop.install("staging", verify=verify(hold=hold))
     wrong = production.wrong_key()
     right = production.right_key()
@@ -140,7 +171,7 @@ def kill_leader_during_trial(shop: Shop, release: Release, key: str) -> None:
 def test_killed_leader(shop: Shop, hold: bool):
     with contextlib.ExitStack() as disturbing:
         disturbing.enter_context(sharing.disturbed_store(shop.lab))
-        release = shop.install("production", verify=verify(hold=hold, within=30), at_once=True)
+        release = shop.install("production", verify=verify(hold=hold), at_once=True)
         wrong = release.wrong_key()
         right = release.right_key()
 
@@ -173,7 +204,7 @@ def add_web_server(release: Release) -> None:
 
 
 def test_scale_up_while_the_provider_is_down(shop: Shop, hold: bool):
-    release = shop.install("production", verify=verify(hold=hold, within=LONG_WITHIN))
+    release = shop.install("production", verify=verify(hold=hold, options=LONG_WITHIN))
     key = release.right_key()
 
     with shop.provider.down():
@@ -226,8 +257,9 @@ def install_django(shop: Shop, hold: bool) -> Environment:
 
     signed = django.kubectl("get", "--raw", f"/api/v1/namespaces/{django.namespace}/services/web:8080/proxy/sign")
     path = f"/check/{json.loads(signed)['token']}"
-    # `within` includes the start of Django.
-    annotations = {"raftsafe.io/verify": verify(hold=hold, within=30, path=path)}
+    # The example declares no port, so it needs the long form.
+    check = f"http GET http://127.0.0.1:8080{path}"
+    annotations = {"raftsafe.io/verify": f"{check} hold=yes" if hold else check}
     patch = {"spec": {"template": {"metadata": {"annotations": annotations}}}}
     shop.ci.must(f"{kubectl} patch deployment/web --patch-file /dev/stdin", stdin=json.dumps(patch))
     shop.ci.must(f"{kubectl} rollout status deployment/web")

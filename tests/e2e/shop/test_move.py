@@ -34,8 +34,9 @@ def assert_upgrade_gives_all(release: Release, upgrade: str, key: str) -> None:
 
 
 def test_staging_moves_back_and_every_process_keeps_its_own_current_key(shop: Shop) -> None:
-    staging = shop.install("staging", Source.KUBERNETES)
-    production = shop.install("production", Source.KUBERNETES)
+    # No pod is held here, and a warm-up would only prolong each of the six rolling updates.
+    staging = shop.install("staging", Source.KUBERNETES, web={"warmUpSeconds": 0})
+    production = shop.install("production", Source.KUBERNETES, web={"warmUpSeconds": 0})
     shop.ci.bind(staging.namespace, "raftsafe-revealer")
     staging.values["existingSecret"] = "payments"  # production's chart goes on writing its first key
 

@@ -16,16 +16,20 @@ from . import from_git
 from .environment import PASSED, UNDONE
 from .pipeline import Step
 from .release import Release
+from .servers import HERE
 from .shop import Shop
 
 CHECK = "docs/examples/smoke-test"
 
 
 def guide_commands(release: Release) -> tuple[str, str]:
-    """Return the put of the pipeline in docs/canary.md, which here takes the key as its input, and the rest."""
+    """Return the put of the pipeline in docs/canary.md, which here takes the key as its input, and the rest.
+
+    The script of the check is the shop's own.
+    """
     blocks = re.findall(r"^```sh\n(.*?)^```", (ROOT / "docs/canary.md").read_text("utf-8"), re.MULTILINE | re.DOTALL)
     (script,) = (block for block in blocks if block.startswith("version="))
-    script = script.replace("example/payments", release.secret).replace(CHECK, str(ROOT / CHECK))
+    script = script.replace("example/payments", release.secret).replace(CHECK, str(HERE / "smoke-test"))
     script = script.replace(" &&\n", "\n")  # the job's shell stops at a failure, and tests put steps between the lines
     put, _, rest = script.partition("\n")
     return f"API_KEY=$(cat)\n{put}", rest

@@ -1,3 +1,4 @@
+# The image of all workloads but the web server.
 image: ""
 # Another build replaces all pods, as a new image would.
 build: 1
@@ -11,15 +12,23 @@ existingSecret: ""
 # The spec of a SafeSecret of the same name.
 safeSecret: {}
 
+# For all four workloads.
+podAnnotations: {}
+
 web:
   replicas: 1
-  podAnnotations: {}
+  strategy: {}
+  image: localhost/raftsafe/examples:1
+  # Each request that waits for the provider needs a thread.
+  command: [gunicorn, --bind=:8080, --threads=64, --timeout=120, --chdir=/django, "shop:application"]
+  warmUpSeconds: 20
+  probeHeaders:
+    - {name: Host, value: shop.example}
+    - {name: X-Forwarded-Proto, value: https}
+  # Only for `--hold no`. A check without a hold needs the long form, which no other workload could pass.
+  checkWithoutHold: ""
 worker:
   replicas: 2
-  podAnnotations: {}
 report:
   # Tests start this Job when they need it, because a pod a minute in every shop would take too much CPU time.
   schedule: "0 3 29 2 *"
-  podAnnotations: {}
-migration:
-  podAnnotations: {}

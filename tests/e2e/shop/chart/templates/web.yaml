@@ -3,6 +3,9 @@ kind: Deployment
 metadata: {name: web}
 spec:
   replicas: {{ .Values.web.replicas }}
+  {{- with .Values.web.strategy }}
+  strategy: {{ toJson . }}
+  {{- end }}
   selector:
     matchLabels: {app: web}
   template: {{- include "shop.pod" (dict "Values" .Values "name" "web" "mode" "web") | nindent 4 }}
@@ -13,3 +16,9 @@ metadata: {name: web}
 spec:
   selector: {app: web}
   ports: [{port: 8080}]
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: django}
+data:
+  shop.py: {{ .Files.Get "files/shop.py" | toJson }}

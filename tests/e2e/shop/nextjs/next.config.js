@@ -1,0 +1,5 @@
+module.exports = {
+  output: "standalone",
+  // Otherwise the build can ask the registry for newer versions.
+  experimental: { agentUpgrade: false },
+};
