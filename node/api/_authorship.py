@@ -29,6 +29,12 @@ def credit_safesecret(batch: commands.Batch, store_namespace: str) -> commands.B
     return commands.with_author(batch, _authors.SAFESECRET)
 
 
+def is_from_safesecret(record: Record, version: int) -> bool:
+    """Return whether a SafeSecret is known to have written this earlier version."""
+    written = record.find(version)
+    return written is not None and written.author == _authors.SAFESECRET
+
+
 def describe(secret: str, stored: str) -> Author | UnsetType:
     """Return the author of a version of `secret`. It can be of any namespace, so responses must use privacy.py."""
     if not stored:
