@@ -1,5 +1,6 @@
 # Warns of a SafeSecret that its tool will delete and recreate, which withdraws its secret unless it is retained.
-# controller/safesecrets/_ownership.py has the same rule.
+# Also warns of a hook that its tool skips or removes. _ownership.py and _hooks.py in controller/safesecrets have the
+# same rules.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -26,6 +27,24 @@ spec:
       messageExpression: >-
         'the SafeSecret ' + object.metadata.name + ' needs `deletionPolicy: Retain`. Its tool deletes and recreates ' +
         'it; pods then lose the secret, and generated values change. `safe doctor` prints the remedy'
+    - expression: >-
+        !has(object.spec.sealed) || !has(object.metadata.annotations)
+        || !object.metadata.annotations.exists(key,
+        key == 'helm.sh/hook' && object.metadata.annotations[key].matches('-install|-upgrade')
+        && !(object.metadata.annotations[key].contains('-upgrade') && object.metadata.annotations[key].contains('-rollback')))
+      messageExpression: >-
+        'the SafeSecret ' + object.metadata.name + ' needs `helm.sh/hook: pre-install,pre-upgrade,pre-rollback`, or ' +
+        'pods can get a value that the release does not have. Helm does not wait for a hook, so run ' +
+        '`safe rollout status --wait` after it'
+    - expression: >-
+        !has(object.metadata.annotations)
+        || object.metadata.annotations.exists(key, key == 'helm.sh/hook' && object.metadata.annotations[key].startsWith('test'))
+        || !object.metadata.annotations.exists(key,
+        key == 'helm.sh/hook-delete-policy' && object.metadata.annotations[key].contains('hook-succeeded')
+        || key == 'argocd.argoproj.io/hook-delete-policy' && object.metadata.annotations[key].contains('HookSucceeded'))
+      messageExpression: >-
+        'the SafeSecret ' + object.metadata.name + ' must not have that `hook-delete-policy`. Its tool deletes it at ' +
+        'once, possibly before its values are stored'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from node.model import shell
 from node.model.answers import Secret
+from statefulset.controller.safesecrets import _hooks
 
 RETAIN: Final = "Retain"
 VERSION_BEFORE: Final = "versionBefore"
@@ -23,6 +24,10 @@ before that write until the resource manages the secret, or the write is refused
 REPLACED_VERSION: Final = "replacedVersion"
 """The status field with the deleted version whose generated values the resource's first write has replaced. It exists
 until the next version.
+"""
+ADOPTED_VERSION: Final = "adoptedVersion"
+"""The status field with the version that the secret already had before the resource's first write. It exists until the
+next version.
 """
 _ORPHAN: Final = "orphan"
 """The finalizer of `kubectl delete --cascade=orphan`. base/deletion.yaml keeps it until ours is removed."""
@@ -82,6 +87,8 @@ def first_write_notes(resource: Resource, stored: Secret | None) -> dict[str, in
     if stored is None:
         return {VERSION_BEFORE: 0}
     notes = {VERSION_BEFORE: stored.version}
+    if not stored.deleted:
+        notes[ADOPTED_VERSION] = stored.version
     generated = resource["spec"].get("generate") or ()
     if stored.deleted and any(field.name in generated for field in stored.fields):
         # The write draws new values. The ones to restore are the last that were not on trial.
@@ -119,6 +126,13 @@ def describe_recreation(cause: str) -> str:
     )
 
 
+def describe_takeover() -> str:
+    return (
+        "the secret was in the store before this SafeSecret, and removing the SafeSecret deletes it, as a rollback of "
+        "the commit that added it does"
+    )
+
+
 def retain_command(namespace: str, name: str) -> str:
     patch = '{"spec":{"deletionPolicy":"Retain"}}'
     return f"kubectl patch safesecret -n {shell.names(namespace, name)} --type merge -p {shell.quoted(patch)}"
@@ -137,10 +151,23 @@ def warnings(resource: Resource) -> dict[str, str]:
             "the generated values are new, because the secret had been deleted; to restore the old ones: "
             f"safe rollback {shell.names(f'{namespace}/{name}')} --to {replaced}"
         )
-    cause = recreated_as(metadata.get("annotations") or {})
-    if cause and not is_retained(resource):
+    danger = _danger_of_deletion(resource)
+    if danger and not is_retained(resource):
         found["RetainNeeded"] = (
-            f"{describe_recreation(cause)}; set `deletionPolicy: Retain` in its manifest, and before the next "
-            f"deployment run: {retain_command(namespace, name)}"
+            f"{danger}; set `deletionPolicy: Retain` in its manifest, and before the next deployment run: "
+            f"{retain_command(namespace, name)}"
         )
+    hook_mistakes = [f"{mistake}; {remedy}" for mistake, remedy in _hooks.mistakes(resource)]
+    if hook_mistakes:
+        found["UnsafeHook"] = "; ".join(hook_mistakes)
     return found
+
+
+def _danger_of_deletion(resource: Resource) -> str:
+    """Return why the policy Delete could delete the secret by surprise, or ""."""
+    cause = recreated_as(resource["metadata"].get("annotations") or {})
+    if cause:
+        return describe_recreation(cause)
+    if (resource.get("status") or {}).get(ADOPTED_VERSION):
+        return describe_takeover()
+    return ""

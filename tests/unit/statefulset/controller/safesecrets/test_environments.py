@@ -149,7 +149,7 @@ def test_refusal_that_can_pass_is_not_final(status, problem):
     assert not _stalled.is_final_refusal(resource, refusal.value, waits_for_applier=False)
 
 
-@pytest.mark.parametrize(("pause", "advice"), [(True, "--wait=legacy"), (False, "15m")])
+@pytest.mark.parametrize(("pause", "advice"), [(True, "without --wait"), (False, "15m")])
 def test_running_canary_advises_the_deployment_and_ends_with_a_revert(team, pause, advice):
     old = {"sealed": team.sealed(pw=b"one"), "canary": True}
     team.deploy(**old)

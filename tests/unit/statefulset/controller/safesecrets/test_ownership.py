@@ -231,3 +231,39 @@ def test_hook_without_retain_gets_an_event(git, policy, warns):
     git.cluster.patch(KEY, {"metadata": {"annotations": {"argocd.argoproj.io/hook": "PreSync"}}})
     git.reconcile()
     assert ("RetainNeeded" in git.events()) == warns
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("canary", [False, True])
+@pytest.mark.parametrize(
+    ("exists", "policy", "warns"), [(True, "Delete", True), (True, "Retain", False), (False, "Delete", False)]
+)
+def test_takeover_warns_unless_the_secret_is_retained(git, exists, policy, warns, canary):
+    if exists:
+        git.put_by_hand()
+    ready = git.apply(b"own", policy, canary=canary)
+    assert ready.startswith("Stored")
+    assert ("deletionPolicy: Retain" in ready) == warns
+    assert ("RetainNeeded" in git.events()) == warns
+    assert "warning" not in git.apply(b"own", "Retain", canary=canary)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("annotations", "remedy"),
+    [
+        ({"helm.sh/hook": "pre-install,pre-upgrade"}, "pre-rollback"),
+        ({"helm.sh/hook": "pre-install"}, "pre-upgrade"),
+        ({"helm.sh/hook": "pre-upgrade,pre-rollback", "helm.sh/hook-delete-policy": "hook-succeeded"}, "remove hook-"),
+        ({"helm.sh/hook": "pre-install,pre-upgrade,pre-rollback"}, None),
+        ({"helm.sh/hook": "test", "helm.sh/hook-delete-policy": "hook-succeeded"}, None),
+    ],
+)
+def test_hook_that_helm_skips_or_removes_gets_an_event(git, annotations, remedy):
+    git.declare(policy="Retain")
+    git.cluster.patch(KEY, {"metadata": {"annotations": annotations}})
+    git.reconcile()
+    if remedy:
+        assert remedy in git.events()["UnsafeHook"]
+    else:
+        assert "UnsafeHook" not in git.events()
