@@ -9,6 +9,7 @@ store continues from the last one.
     report.py     builds one node's report; holders.py finds the pods that have the version on trial
     observer.py   lists pods and workloads in Kubernetes; health.py judges the pods by their status
     trial.py      joins the reports with that status; progress.py admits the next wave, or undoes the canary
+    _stage.py     names the stages; _role_facts.py supplies what node/model/_roles.py needs for each workload's role
     _seen.py      has the inputs of one decision; _undo.py has the result that blames a pod
     _failures.py  decides which reported failures count against the version
     startup.py    decides the last stage, for pods that read at startup; updates.py follows each restart

@@ -10,7 +10,9 @@ from collections.abc import Collection, Iterable
 
 import msgspec
 
+from node.canaries.holders import MAX_HOLDERS
 from node.canaries.report import MAX_MESSAGE_CHARACTERS, MAX_REPORTED_PODS
+from node.model._roles import Check, check_of
 from node.model.answers import Standing
 from node.rotations.census import Pod
 
@@ -22,14 +24,18 @@ class Holds(msgspec.Struct, frozen=True, omit_defaults=True):
     """Whether the replacement of some connected pod would be held. The leader needs it while it has no list of pods."""
     answers: dict[str, str] = {}
     """The last answer of `verify` in the first few pods that are held for the secret, by namespace/name."""
+    checks: dict[str, Check] = {}
+    """What `verify` has shown in the pods that hold, by namespace/name."""
 
 
 def announcement(standings: Collection[Standing]) -> object:
     """Return what a node announces about its connected pods."""
     held = [pod for pod in standings if pod.held_version][:MAX_REPORTED_PODS]
+    holding = [pod for pod in standings if pod.holds][:MAX_HOLDERS]
     own = Holds(
         can_hold=any(pod.holds and pod.tries_at_startup and not pod.outside_canary for pod in standings),
         answers={f"{pod.namespace}/{pod.pod}": pod.held[:MAX_MESSAGE_CHARACTERS] for pod in held},
+        checks={f"{pod.namespace}/{pod.pod}": check_of(pod) for pod in holding},
     )
     return msgspec.to_builtins(own)
 
@@ -41,7 +47,8 @@ def merged(announced: Iterable[object]) -> Holds:
         with contextlib.suppress(msgspec.ValidationError):  # a node before 0.10.0 announces none
             parts.append(msgspec.convert(each, Holds))
     answers = {pod: answer for part in parts for pod, answer in part.answers.items()}
-    return Holds(can_hold=any(part.can_hold for part in parts), answers=answers)
+    checks = {pod: check for part in parts for pod, check in part.checks.items()}
+    return Holds(can_hold=any(part.can_hold for part in parts), answers=answers, checks=checks)
 
 
 def has_hold(pod: Pod) -> bool:

@@ -33,7 +33,7 @@ class HoldStage:
         canary = seen.canary
         if seen.holds is None or not needs_restart(seen.record):
             return False
-        if canary.accounts or self._startup.has_verified(canary):
+        if canary.has_begun_restarts or self._startup.has_verified(canary):
             return False
         if seen.holds.can_hold and (seen.listing.is_pending or seen.listing.error):
             return True  # only a list can show whether that pod's workload takes part

@@ -1,4 +1,4 @@
-"""Decides which workloads get a first pod, and in which order. first_pods.py follows each of them. Pure.
+"""Opens a vacancy in each workload whose role has a first pod, in order. first_pods.py follows each of them. Pure.
 
 Workloads are named as namespace/Kind/name. Those in `excused` were unhealthy before the canary, and get no first pod.
 A method that returns first pods returns all that the canary is to store, whether or not any has changed.
@@ -9,11 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Set
 from typing import Final
 
+from node.canaries._role_facts import facts_of
 from node.canaries.first_pods import MAX_STEPS, FirstPodWatch, WorkloadView, open_vacancy
 from node.canaries.health import HolderState
 from node.canaries.progress import Rollback
 from node.canaries.replicas import MIN_READY_PODS
 from node.canaries.updates import Phase, Update
+from node.model._roles import Assignment, Check, Role, decide_roles, with_role
 from node.store.canary import MAX_FIRST_PODS, Canary, FirstPod
 
 _WITHOUT_NEW_PODS: Final = (Phase.GONE, Phase.PAUSED)
@@ -35,14 +37,31 @@ class Vacancies:
     """What one leader has seen of the first pods of all workloads. Times are monotonic seconds."""
 
     def __init__(self, updates: Mapping[str, Update], rank: Callable[[str], tuple[int | str, ...]]) -> None:
-        """The startup stage keeps `updates`, `views` and `staying` current. `rank` sorts the best workload first."""
+        """The startup stage keeps `updates` and the public attributes current. `rank` sorts the best one first."""
         self._updates = updates
         self._rank = rank
         self.views: dict[str, WorkloadView] = {}
         """The workloads that take part, as of the last list. Empty below the storage level FIRST_PODS."""
         self.staying: Set[str] = frozenset()
         """The UIDs of the listed pods that are not terminating."""
+        self.secret = ""
+        self.checks: Mapping[str, Check] = {}
+        """What `verify` has shown in each workload that holds."""
         self._watches: dict[str, FirstPodWatch] = {}
+
+    def roles(self, canary: Canary, excused: Set[str]) -> dict[str, Assignment]:
+        """Return the role of each workload that reads the secret only at startup."""
+        workloads = [
+            facts_of(
+                name,
+                view,
+                is_restarted=self._updates[name].phase not in _WITHOUT_NEW_PODS,
+                is_unhealthy=name in excused,
+                check=self.checks.get(name, Check.UNKNOWN),
+            )
+            for name, view in self.views.items()
+        ]
+        return decide_roles(self.secret, workloads)
 
     def phases(self, canary: Canary) -> dict[str, Phase]:
         """Return the phase of each workload whose first pod is awaited."""
@@ -103,15 +122,10 @@ class Vacancies:
     def due(self, canary: Canary, excused: Set[str]) -> list[str]:
         """Return the workloads that can have a first pod and have had none, best first."""
         known = _by_workload(canary)
-        excused = excused | self._giving_way()
+        roles = self.roles(canary, excused | self._giving_way())
         names = []
-        for name, view in self.views.items():
-            has_obstacle = view.replicas is not None and view.replicas.obstacle is not None
-            if has_obstacle and not view.can_restart_safely:
-                continue
-            if not self._takes_part(name, excused):
-                continue
-            if canary.is_paused and not view.gets_change:
+        for name in with_role(roles, Role.HELD, Role.FIRST_POD):
+            if canary.is_paused and not self.views[name].gets_change:
                 continue  # a check of its pod would prove nothing
             was_dropped = name in known and known[name].outcome == "dropped"
             can_be_added = name not in known and len(known) < MAX_FIRST_PODS
@@ -141,13 +155,14 @@ class Vacancies:
         return False
 
     def open_holding(self, canary: Canary, excused: Set[str]) -> tuple[FirstPod, ...] | None:
-        """Open a vacancy in the best workload that holds, unless one is awaited. Return None if none can have one."""
+        """Open a vacancy in the workload with the role HELD, unless one is awaited. Return None if it can have none."""
         known = _by_workload(canary)
-        holding = {name for name, view in self.views.items() if view.holds}
-        if any(known[name].is_awaited for name in holding & known.keys()):
+        if any(first.is_awaited and name in self.views and self.views[name].holds for name, first in known.items()):
             return canary.first_pods
-        for name in self.due(canary, excused):
-            if name in holding:
+        # A workload that has had its turn leaves the role to the next.
+        spent = {name for name, first in known.items() if first.outcome in ("waived", "passed")}
+        for name in with_role(self.roles(canary, excused | spent), Role.HELD):
+            if name in self.due(canary, excused):
                 known[name] = self._vacancy(name, known.get(name))
                 return tuple(known.values())
         return None

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import functools
 import math
-from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Any, Final, NamedTuple
 
@@ -16,10 +15,12 @@ from msgspec.structs import replace
 
 from node.canaries._bystanders import is_bystander
 from node.canaries._hold_facts import has_hold
+from node.canaries._role_facts import facts_of, seems_to_use
 from node.canaries.cut_off import must_connect
-from node.canaries.health import OBSERVATION_SECONDS, STATUS_DELAY_SECONDS
+from node.canaries.first_pods import WorkloadView
+from node.canaries.health import OBSERVATION_SECONDS, STATUS_DELAY_SECONDS, Listing
 from node.canaries.observer import CONTROL_ACCOUNT, DEFAULT_NAMESPACE
-from node.canaries.replicas import MIN_READY_PODS, ReplicaReader, Replicas
+from node.canaries.replicas import ReplicaReader, Replicas
 from node.canaries.unhealthy import failing_workloads
 from node.canaries.updates import is_unready
 from node.canaries.workloads import MAX_WORKLOADS, compare, read_documents
@@ -27,6 +28,7 @@ from node.clock import Clock
 from node.delivery import policy
 from node.model import cut_off, kube_paths, pods, rolling_update
 from node.model._documents import Document
+from node.model._roles import decide_roles
 from node.model._timestamps import milliseconds
 from node.model._workload import template_of
 from node.model.answers_consumers import Consumer, Consumers
@@ -110,7 +112,7 @@ class ConsumerFinder:
         documents = await read_documents(self._api, restarted)
         kept = compare(restarted, documents).kept
         replicas = await self._replicas.of({pod.group for pod in restarted}, documents, {})
-        obstacles = self._why_no_first_pod(restarted, replicas)
+        obstacles = self._why_no_first_pod(record.name, restarted, replicas)
         causes = await self._causes_if_disconnected([pod for pod in listed if must_connect(record.name, pod)])
         failing = self._failing_with_hold(restarted)
         ready = {(pod.group, pod.revision) for pod in listed if pod.status is None or pod.status.ready}
@@ -177,26 +179,21 @@ class ConsumerFinder:
             for pod in running
         }
 
-    def _why_no_first_pod(self, restarted: Sequence[Pod], found: Mapping[str, Replicas]) -> dict[str, NoFirstPod]:
-        """Return the reason for each of these pods' workloads in which one pod could not go first at the moment."""
-        ready = Counter(pod.group for pod in restarted if pod.status and pod.status.ready and not pod.status.leaving)
-        workloads = {pod.group for pod in restarted}
-        holding = {pod.group for pod in restarted if has_hold(pod) and self._level() >= Level.AUTHORS}
-        reasons = {}
-        for name in workloads:
-            if (replicas := found.get(name)) is None:
+    def _why_no_first_pod(self, secret: str, restarted: Sequence[Pod], found: Mapping[str, Replicas]) -> dict[str, str]:
+        """Return why one pod could not go first at the moment in each of these pods' workloads, or ""."""
+        by_workload = Listing(restarted).by_workload()
+        workloads = []
+        for name, owned in by_workload.items():
+            may_hold = self._level() >= Level.AUTHORS and not all(is_bystander(secret, pod) for pod in owned)
+            view = WorkloadView(owned, found.get(name), states={}, connected=set(), kept=set(), may_hold=may_hold)
+            workloads.append(facts_of(name, view))
+        reasons = {name: each.reason for name, each in decide_roles(secret, workloads).items()}
+        for workload in workloads:
+            if workload.name not in found:
                 is_crowded = len(workloads) > MAX_WORKLOADS
-                reasons[name] = NoFirstPod.TOO_MANY_WORKLOADS if is_crowded else NoFirstPod.UNREADABLE
-            elif name in holding and replicas.keeps_old_pod and ready[name]:
-                continue  # if no pod can be evicted, a restart brings its first pod
-            elif replicas.obstacle is not None:
-                reasons[name] = replicas.obstacle
-            elif self._level() < Level.FIRST_PODS:
-                reasons[name] = NoFirstPod.LEVEL
-            elif ready[name] < MIN_READY_PODS:
-                reasons[name] = NoFirstPod.TOO_FEW_READY
-            elif not replicas.has_budget:
-                reasons[name] = NoFirstPod.BUDGET
+                reasons[workload.name] = NoFirstPod.TOO_MANY_WORKLOADS if is_crowded else NoFirstPod.UNREADABLE
+            elif self._level() < Level.FIRST_PODS and not workload.obstacle:
+                reasons[workload.name] = NoFirstPod.LEVEL
         return reasons
 
     async def _list_podless(self, record: Record, with_pods: Set[str]) -> list[_Workload]:
@@ -267,4 +264,5 @@ def _describe(
         leaving=pod.status is not None and pod.status.leaving,
         ready=None if pod.status is None else pod.status.ready,
         pending=not pod.has_started,
+        uses=seems_to_use(record.name, pod),
     )

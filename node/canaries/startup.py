@@ -25,6 +25,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from node.canaries import updates
+from node.canaries._role_facts import seems_to_use
 from node.canaries._vacancies import Vacancies, awaits_first_pod, has_passed_first_pod
 from node.canaries.first_pods import WorkloadView
 from node.canaries.health import HolderState, Listing, PodHealth
@@ -33,6 +34,7 @@ from node.canaries.readers import Readers
 from node.canaries.replicas import Replicas
 from node.canaries.report import CanaryReport
 from node.canaries.updates import Phase, Update, is_leaving
+from node.model._roles import CHECK_FAILS, Check, combined
 from node.model.evidence import PodFacts, proof_of
 from node.rotations.census import Pod
 from node.store.canary import MAX_ACCOUNTS, MAX_FIRST_PODS, Canary, FirstPod, Skipped, Wave
@@ -82,11 +84,10 @@ def restartable_workloads(
 
     def tries(pod: Pod) -> bool:
         is_unreported = pod.account in accounts or pod.group not in running or pod.uid in cut_off
-        uses = not pod.variables or secret in pod.variables or any(sidecar.named for sidecar in pod.sidecars)
         facts = PodFacts(
             notify=pod.notify_kind,
             pinned=True,
-            tries_at_startup=pod.uid in uids or (is_unreported and uses),
+            tries_at_startup=pod.uid in uids or (is_unreported and seems_to_use(secret, pod)),
             kind=pod.kind,
             may_restart=may_restart.get(pod.namespace, False),
         )
@@ -126,6 +127,7 @@ class StartupStage:
     ) -> None:
         """Take in a pod list. `workloads` is the result of `restartable_workloads`."""
         assert record.trying is not None
+        self._vacancies.secret = record.name
         self._follow(record.trying, record.skipped, workloads, health, listing, now)
 
     def _follow(
@@ -168,6 +170,20 @@ class StartupStage:
             )
             for name, update in self.updates.items()
         }
+
+    def follow_checks(self, record: Record, by_pod: Mapping[str, Check]) -> None:
+        """Take in what `verify` has shown in each pod, by namespace/name. Call it after `follow_replicas`."""
+        checks = {}
+        for name, view in self._vacancies.views.items():
+            checks[name] = combined(by_pod.get(pod.full_name, Check.UNKNOWN) for pod in view.pods)
+            if checks[name] is Check.UNKNOWN and (name, CHECK_FAILS) in record.skipped:
+                checks[name] = Check.REFUSED  # the pods that showed it were replaced, and the new ones are held
+        self._vacancies.checks = checks
+
+    def with_useless_check(self, canary: Canary, excused: Set[str]) -> set[str]:
+        """Return the workloads whose role is to be skipped, because their check could only undo a right value."""
+        roles = self._vacancies.roles(canary, excused)
+        return {name for name, each in roles.items() if each.reason == CHECK_FAILS}
 
     def set_bystanders(self, workloads: Set[str], *, are_awaited: bool) -> None:
         """Let these workloads go after all others, or take no part. Call it after each `follow`."""
@@ -308,7 +324,7 @@ class StartupStage:
             return self._step_beside_awaited(canary, excused)
         if blocked and blocked >= admitted.keys():  # the wait for a user is no reason to undo
             is_overdue = False
-        if not canary.accounts:  # first pods come only before the restarts
+        if not canary.has_begun_restarts:
             step = _step_to(canary, self._vacancies.open(canary, excused))
             if step is not None:
                 return step
@@ -387,7 +403,7 @@ class StartupStage:
         all workloads are gone.
         """
         phases = {update.phase for update in self.updates.values()} - {Phase.GONE}
-        if tried or not canary.accounts or not phases:
+        if tried or not canary.has_begun_restarts or not phases:
             return Admission(Wave.OVER)
         return _not_restarted(canary) if is_overdue and Phase.PENDING not in phases else None
 
@@ -401,7 +417,7 @@ class StartupStage:
         self, canary: Canary, end: Admission, candidates: Collection[str], health: PodHealth, pods: Listing, now: float
     ) -> Admission | WorkloadStep | Rollback | None:
         """Return the next step for the service accounts `candidates`. Without this stage, it would be `end`."""
-        if not (canary.accounts or candidates):
+        if not (canary.has_begun_restarts or candidates):
             return end
         if pods.is_pending:
             return None

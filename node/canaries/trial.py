@@ -1,14 +1,7 @@
 """Decides the next step of a canary from the reports of the nodes and the status of the pods. Pure.
 
-Each decision takes in what was seen (_seen.py), undoes the version if a pod has failed, and otherwise advances. A
-canary goes through these stages, and health.py judges the pods of all of them:
-
-    held pod      only with `hold=yes`: one first pod passes `verify` before all else    _holds.py
-    first wave    one pod that reloads the secret gets the version                       progress.py
-    pause         only on request: one pod of each workload, and then a user decides     _pause.py
-    later waves   a quarter of the pods that reload it, and then all                     progress.py
-    first pods    one new pod of each workload that reads it at startup                  _vacancies.py
-    restarts      the other pods of those workloads                                      startup.py
+Each decision takes in what was seen (_seen.py), undoes the version if a pod has failed, and otherwise advances through
+the stages of _stage.py. node/model/_roles.py decides which workload takes part in which, and health.py judges the pods.
 
 The version is *tried* once a wave or a workload has passed with a pod that proves something (node/model/evidence.py),
 and that reads a field which the version changes (readers.py). Any other pod can still fail the canary.
@@ -28,6 +21,7 @@ from node.canaries._failures import ReportedFailures
 from node.canaries._holds import HoldStage, any_workload_holds, with_hold
 from node.canaries._pause import PausedWave, PauseStatus
 from node.canaries._seen import Seen
+from node.canaries._stage import Stage
 from node.canaries._suspects import Suspects
 from node.canaries._undo import Undo
 from node.canaries.cut_off import CUT_OFF, CutOffPods
@@ -39,6 +33,7 @@ from node.canaries.report import CanaryReport
 from node.canaries.startup import StartupStage, WorkloadStep, needs_restart, restartable_workloads
 from node.canaries.unhealthy import UNHEALTHY, AlreadyUnhealthy
 from node.canaries.updates import Phase
+from node.model._roles import CHECK_FAILS
 from node.model.answers import CanaryWorkload, Pause
 from node.model.evidence import SLOW_PROBES, proof_of
 from node.model.field_changes import FieldChanges
@@ -89,6 +84,8 @@ class Trial:
         self._tried = False
         self._excuses = False
         """Whether pods that were already unhealthy are excused, because another pod can try the version."""
+        self._useless_checks = {workload for workload, reason in skipped if reason == CHECK_FAILS}
+        """The workloads that are excused because of their check."""
         self._failures = ReportedFailures(self._health)
         self._pause: PauseStatus | None = None
         """Where the pause stood at the last decision, or None if the canary was not paused."""
@@ -157,6 +154,9 @@ class Trial:
         if seen.all_reported and seen.may_restart and needs_restart(record):
             self._follow_restarts(seen)
         self._follow_bystanders(seen)
+        if seen.all_reported and seen.holds is not None and self._startup.updates:
+            self._startup.follow_checks(record, seen.holds.checks)
+            self._useless_checks = self._startup.with_useless_check(canary, self._excused_as_unhealthy)
 
     def _advance(self, seen: Seen, wave_step: Admission | None) -> Step | None:
         """Return the next step of a canary in which no pod has failed.
@@ -172,15 +172,27 @@ class Trial:
             return self._with_findings(seen.record, seen.listing, first_pod_step)
         if self._awaits_list(seen):
             return None
+        return self._decide_in(self._stage(seen, wave_step), seen, wave_step)
+
+    def _stage(self, seen: Seen, wave_step: Admission | None) -> Stage:
         if self._hold.awaits_held_pod(seen, self._excused_workloads):
+            return Stage.HELD_POD
+        if seen.canary.is_paused:
+            return Stage.PAUSE
+        if wave_step is None or wave_step.wave != Wave.OVER:
+            return Stage.WAVES
+        return Stage.STARTUP
+
+    def _decide_in(self, stage: Stage, seen: Seen, wave_step: Admission | None) -> Step | None:
+        if stage is Stage.HELD_POD:
             hold_step = self._hold.next_step(seen, self._excused_workloads)
             return self._with_findings(seen.record, seen.listing, hold_step)
-        if seen.canary.is_paused:
+        if stage is Stage.PAUSE:
             return self._decide_pause(seen, wave_step)
         if wave_step is None:
             return None
         self._take_proof(seen)
-        if wave_step.wave != Wave.OVER:
+        if stage is Stage.WAVES:
             return self._with_findings(seen.record, seen.listing, wave_step)
         startup_step = self._decide_startup(seen.record, seen.listing, seen.now, seen.may_restart_together)
         return self._with_findings(seen.record, seen.listing, self._cut_off.hold(startup_step))
@@ -327,6 +339,10 @@ class Trial:
 
     @property
     def _excused_workloads(self) -> set[str]:
+        return self._excused_as_unhealthy | self._useless_checks
+
+    @property
+    def _excused_as_unhealthy(self) -> set[str]:
         return self._unhealthy.workloads if self._excuses else set()
 
     def _awaits_list(self, seen: Seen) -> bool:
@@ -345,7 +361,8 @@ class Trial:
         readers = list(filter(self._readers.includes, seen.listing.pods))
         self._excuses = self._tried or any(self._can_try(seen.record, pod) for pod in readers or seen.listing.pods)
         for pod in seen.listing.pods:
-            self._failures.set_excused(pod, self._excuses and self._unhealthy.includes(pod))
+            was_unhealthy = self._excuses and self._unhealthy.includes(pod)
+            self._failures.set_excused(pod, was_unhealthy or pod.group in self._useless_checks)
         self._health.update(seen.record, holders, seen.listing, seen.now, self._failures.excused_uids)
         for pod in self._health.started_well():
             proof = proof_of(facts_of(seen.record.name, pod)._replace(started_with_value=True))
@@ -449,6 +466,7 @@ class Trial:
     def _annotated(self, record: Record, pods: Listing, step: Admission) -> Admission:
         reasons = self._startup.skipped(record)
         reasons |= dict.fromkeys(_unscheduled_readers(record.name, pods), Phase.PENDING.value)
+        reasons |= dict.fromkeys(self._useless_checks, CHECK_FAILS)
         reasons |= dict.fromkeys(self._unhealthy.workloads, UNHEALTHY)
         if step.wave == Wave.OVER:
             reasons |= self._readers.unread(pods)

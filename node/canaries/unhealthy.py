@@ -12,11 +12,12 @@ from collections.abc import Sequence, Set
 from typing import Final
 
 from node.canaries.health import MIN_STARTUP_SECONDS, Listing
+from node.model import _roles
 from node.rotations.census import Pod
 from node.store.canary import Skipped, admission_index
 from node.store.records import Record
 
-UNHEALTHY: Final = "unhealthy"
+UNHEALTHY: Final = _roles.UNHEALTHY
 JOB_RETRY_MS: Final = 600_000
 """How long after a failure a Job may start another pod. Kubernetes backs off for up to six minutes."""
 

@@ -50,6 +50,7 @@ class Consumer(Answer, frozen=True, kw_only=True):
     ] = False
     holds: Annotated[bool, doc("Its `verify` check has `hold=yes`.")] = False
     not_held: Annotated[str, one_of("", *NotHeld, description="Why that would not keep requests from failing.")] = ""
+    uses: Annotated[bool, doc("false: it gets the secret, but its variables name only others.")] = True
 
     @property
     def reading(self) -> Reading:

@@ -195,6 +195,11 @@ class Canary(Stored, frozen=True):
         return replace(self, accounts=(), tried=False, restart_stage="", first_pods=(), last=())
 
     @property
+    def has_begun_restarts(self) -> bool:
+        """Whether the stage of single first pods is over, and whole workloads restart."""
+        return bool(self.accounts)
+
+    @property
     def has_restarts(self) -> bool:
         """Whether any pod was to start with `version`."""
         return bool(self.accounts or self.first_pods)

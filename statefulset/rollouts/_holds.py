@@ -7,10 +7,11 @@ from typing import Final
 
 from node.model.answers import Standing
 from node.model.answers_consumers import Consumer, Consumers
-from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS, NotHeld
+from node.model.evidence import JOB_KINDS, NotHeld
 from node.model.levels import Level
 from statefulset.client.decoding import to_json
 from statefulset.client.merge import Rollout, full_name
+from statefulset.rollouts._predicted_roles import held_pods, workload_of
 
 _EXPLANATIONS: Final[dict[str, str]] = {
     NotHeld.LEVEL: f"a hold needs storage level {Level.AUTHORS:d}; `safe status` shows when the level rises",
@@ -27,38 +28,17 @@ _UNVERIFIED: Final = (
 )
 
 
-def is_restarted(pod: Consumer) -> bool:
-    """Return whether a canary replaces the pod."""
-    asks = pod.notify_kind == "restart" and pod.kind in RESTARTABLE_KINDS and not pod.init
-    return asks and pod.may_restart and not (pod.not_replaced or pod.leaving)
-
-
-def goes_first(pod: Consumer) -> bool:
-    """Return whether a canary can begin with a held pod of this pod's workload."""
-    if not pod.holds or pod.not_held in (NotHeld.LEVEL, NotHeld.UNHEALTHY):
-        return False
-    return is_restarted(pod) and not pod.no_first_pod and not pod.unnamed
-
-
 def skipped(rollout: Rollout, consumers: Consumers) -> Iterator[tuple[Consumer, str]]:
     """If no workload with `hold=yes` can go before the others, yield their pods as `gaps` does."""
-    workloads = {(pod.namespace, pod.kind, pod.workload) for pod in consumers.consumers}
-    if len(workloads) <= 1 or any(map(goes_first, consumers.consumers)):
+    users = [pod for pod in consumers.consumers if pod.uses]
+    if len(set(map(workload_of, users))) <= 1 or held_pods(consumers, rollout):
         return
-    if _has_gone_first(rollout, consumers):
-        return  # it may have no further pod to spare, and needs none
-    for pod in consumers.consumers:
+    if any(pod.verified for pod in rollout.pods):
+        return
+    for pod in users:
         reloads = bool(pod.pod) and not pod.pinned  # it takes part in the waves, and `gaps` names it
         if pod.holds and not (reloads or pod.unnamed or pod.leaving or pod.kind in JOB_KINDS):
             yield pod, _UNVERIFIED
-
-
-def _has_gone_first(rollout: Rollout, consumers: Consumers) -> bool:
-    if rollout.canary is None:
-        return False
-    awaited = {first.workload for first in rollout.canary.first_pods}
-    holding = {f"{pod.namespace}/{pod.kind}/{pod.workload}" for pod in consumers.consumers if pod.holds}
-    return bool(awaited & holding) or any(pod.verified for pod in rollout.pods)
 
 
 def gaps(rollout: Rollout, consumers: Consumers) -> Iterator[tuple[Consumer, str]]:

@@ -7,8 +7,8 @@ from typing import Final
 
 from node.model.answers import HIDDEN
 from node.model.answers_consumers import Consumer, Consumers
-from node.model.evidence import NoFirstPod
-from statefulset.rollouts import _holds
+from node.model.evidence import NoFirstPod, NotHeld
+from statefulset.rollouts import _predicted_roles
 from statefulset.rollouts.evidence import grouped
 
 _WITHOUT_PAUSE: Final = "cannot try the value in one pod first, so a change restarts all pods"
@@ -28,7 +28,7 @@ _EXPLANATIONS: Final[dict[str, str]] = {
 
 def _restarted(consumers: Consumers) -> Iterator[Consumer]:
     """Yield the pods that a canary replaces."""
-    return filter(_holds.is_restarted, consumers.consumers)
+    return filter(_predicted_roles.is_restarted, consumers.consumers)
 
 
 def _name(pod: Consumer) -> str:
@@ -38,11 +38,6 @@ def _name(pod: Consumer) -> str:
 def with_first_pod(consumers: Consumers) -> set[str]:
     """Return the workloads in which one pod goes first, as in "Deployment shop/web"."""
     return {_name(pod) for pod in _restarted(consumers) if not pod.no_first_pod}
-
-
-def holding(consumers: Consumers) -> set[str]:
-    """Return those of them that go before all other pods, because they have `hold=yes`."""
-    return {_name(pod) for pod in consumers.consumers if _holds.goes_first(pod)}
 
 
 def describe(consumers: Consumers, namespace: str = "", *, pause: bool = False) -> list[str]:
@@ -60,3 +55,12 @@ def describe(consumers: Consumers, namespace: str = "", *, pause: bool = False) 
             subject = "a workload in another namespace" if is_foreign else _name(pod)
             sentences.append((subject, f"{result}: {why}"))
     return grouped(sentences)
+
+
+# Released names, which raftsafe itself no longer uses.
+
+
+def holding(consumers: Consumers) -> set[str]:
+    """Return the workloads with `hold=yes` of which one goes before all other pods."""
+    able = (pod for pod in _restarted(consumers) if pod.holds and not pod.no_first_pod and not pod.unnamed)
+    return {_name(pod) for pod in able if pod.not_held not in (NotHeld.LEVEL, NotHeld.UNHEALTHY)}

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from node.model import kube_paths, restart_rights
 from node.model.answers import HIDDEN
-from node.model.answers_consumers import Consumers
+from node.model.answers_consumers import Consumer, Consumers
 from sidecar.wire import reasons
 from statefulset import installation, output
 from statefulset.cli import answers
@@ -32,7 +32,7 @@ from statefulset.injector.restart import REPLICA_SET, WORKLOADS, owner
 from statefulset.kube.budget import Budget
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.kube.session import Session
-from statefulset.rollouts import _holds, evidence, rollouts, whole_restarts
+from statefulset.rollouts import _predicted_roles, evidence, rollouts, whole_restarts
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
@@ -43,7 +43,7 @@ APPLY_TIMEOUT_SECONDS: Final = 30.0
 """How long those about all secrets of a file may."""
 RESTART_PLAN: Final = "one workload is restarted to try it"
 _FIRST_POD_PLAN: Final = "one pod is replaced to try it"
-_HOLD_PLAN: Final = "one new pod must pass verify with it before any other pod gets it"
+_HOLD_PLAN: Final = "one new pod of {workload} must pass verify with it before any other pod gets it"
 _PAUSED_PLAN: Final = "one pod of each workload at most gets it, and then the canary is paused"
 MAX_NAMES_SHOWN: Final = 5
 """The number of secrets or pods that one message names."""
@@ -161,26 +161,28 @@ def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | 
     listed = known or consumers.result_by(deadline, Consumers(error=why))
     advice = canary_advice.advise(rollout, cluster, listed)
     plan = _describe_plan(advice, rollout, len(whole_restarts.with_first_pod(listed)))
-    if whole_restarts.holding(listed) and not rollout.is_paused and not any(map(canaries.is_in_wave, rollout.counted)):
-        plan = _describe_hold(listed)
+    held = _predicted_roles.held_pods(listed, rollout)
+    if held and not rollout.is_paused and not any(map(canaries.is_in_wave, rollout.counted)):
+        plan = _describe_hold(held, listed)
     return _Notes(plan, advice.warnings, is_paused=rollout.is_paused)
 
 
-def _describe_hold(consumers: Consumers) -> str:
+def _describe_hold(held: Sequence[Consumer], consumers: Consumers) -> str:
     """Promise the hold only for the fields that a held pod reads, because `verify` proves nothing about the others."""
-    holding = [pod for pod in consumers.consumers if _holds.goes_first(pod)]
-    if any(pod.gets_all_fields for pod in holding):
-        return _HOLD_PLAN
-    covered = {field for pod in holding for field in pod.named_fields}
-    others_read_more = any(
-        pod.gets_all_fields or not covered.issuperset(pod.named_fields) for pod in consumers.consumers
-    )
-    if not others_read_more:
-        return _HOLD_PLAN
+    workload = f"{held[0].kind} {held[0].namespace}/{held[0].workload}"
+    if held[0].namespace == HIDDEN:
+        workload = "a workload in another namespace"
+    plan = _HOLD_PLAN.format(workload=workload)
+    if any(pod.gets_all_fields for pod in held):
+        return plan
+    covered = {field for pod in held for field in pod.named_fields}
+    reading_more = [
+        pod for pod in consumers.consumers if pod.gets_all_fields or not covered.issuperset(pod.named_fields)
+    ]
+    if not reading_more:
+        return plan
     fields = output.few(sorted(covered), MAX_NAMES_SHOWN)
-    return (
-        f"if it changes a field that a pod with `hold=yes` reads ({fields}), {_HOLD_PLAN}; verify covers no other field"
-    )
+    return f"if it changes a field that the held pod reads ({fields}), {plan}; its check covers no other field"
 
 
 def view_cluster(session: Session, store_namespace: str, rollout: Rollout) -> ClusterView:

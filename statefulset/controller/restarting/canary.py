@@ -12,12 +12,15 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from node.model import rolling_update
+from node.model._roles import CHECK_FAILS, UNHEALTHY
 from node.model.answers import Canary, Sidecar
 from statefulset.client import merge
 from statefulset.controller.restarting import plan
 from statefulset.controller.restarting.plan import Metadata, Workload
 from statefulset.kube import pod_status
 
+NOT_YET: Final = (UNHEALTHY, CHECK_FAILS, "last")
+"""The reasons for which the store leaves a workload out when all others restart."""
 CLOCK_SKEW_MS: Final = 2000
 """How far the clock of safe-control may be behind the store's, with the rounding to seconds."""
 
@@ -62,7 +65,7 @@ def started_with(receipt: Sidecar, secret: str, version: int) -> bool:
 def due(candidates: Sequence[Candidate], canary: Canary) -> list[Candidate]:
     """Return the workloads to restart now. A store without restart stages gets one after the other."""
     if canary.restart_stage == "all":
-        return [each for each in candidates if each.needs_restart and each.skipped_as not in ("unhealthy", "last")]
+        return [each for each in candidates if each.needs_restart and each.skipped_as not in NOT_YET]
     if canary.restart_stage:
         candidates = _may_go_first(candidates)
     chosen = choose(candidates, canary)

@@ -183,7 +183,7 @@ class CanaryRestarts:
         for workload, owned in self._workloads_of(namespace, accounts, (secret, canary.version)).items():
             pods = [pod for pod in owned if pod["name"] in waiting and pod["uid"] in listed_first]
             skipped_as = skipped.get("/".join((namespace.name, *workload)), "")
-            if skipped_as not in ("unhealthy", "last", "paused"):
+            if skipped_as not in (*restart_canary.NOT_YET, "paused"):
                 pods = [
                     pod
                     for pod in pods

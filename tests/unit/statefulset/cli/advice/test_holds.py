@@ -33,7 +33,7 @@ __all__ = ["api", "kubernetes"]  # fixtures
 
 pytestmark = pytest.mark.slow
 
-PLAN = "one new pod must pass verify with it before any other pod gets it"
+PLAN = "must pass verify with it before any other pod gets it"
 REFUSAL = "would get this change before a pod with `hold=yes` has verified it"
 UNVERIFIED = "cannot try the value first, so other workloads get it unverified despite `hold=yes`"
 RECREATE = {"strategy": {"type": "Recreate"}}
@@ -62,7 +62,8 @@ def admit(node, **pods):
 def test_a_workload_that_can_be_held_gets_only_the_plan(safe, kubernetes, web):
     add_web(kubernetes, **web)
     said = safe("put", NAME, "--canary", stdin=b"two").error
-    assert said.splitlines() == [f"{PLAN}; follow it: safe rollout status {NAME} --wait"]
+    workload = f"{web.get('kind', 'Deployment')} payments/web"
+    assert said.splitlines() == [f"one new pod of {workload} {PLAN}; follow it: safe rollout status {NAME} --wait"]
 
 
 def test_no_hold_is_promised_for_a_field_that_only_a_worker_reads():
@@ -71,10 +72,10 @@ def test_no_hold_is_promised_for_a_field_that_only_a_worker_reads():
         common |= {"pod": "pod", "notify_kind": "restart", "no_first_pod": ""}
         web = Consumer(**common, workload="web", named_fields=("key",), holds=True)
         worker = Consumer(**common, workload="worker", named_fields=(worker_field,))
-        return _describe_hold(Consumers(consumers=(web, worker)))
+        return _describe_hold([web], Consumers(consumers=(web, worker)))
 
-    assert plan("key") == PLAN
-    assert plan("queue").startswith("if it changes a field that a pod with `hold=yes` reads (key), ")
+    assert plan("key") == f"one new pod of Deployment payments/web {PLAN}"
+    assert plan("queue").startswith("if it changes a field that the held pod reads (key), ")
 
 
 for_each_obstacle = pytest.mark.parametrize(
