@@ -112,7 +112,7 @@ class PodFilter:
     def workloads(self, secret: str, workloads: Iterable[CanaryWorkload]) -> tuple[CanaryWorkload, ...]:
         """Return the workloads, with pseudonyms for those that are hidden."""
         return tuple(
-            replace(entry, workload=self._pod_name(secret, entry.workload), blocking_pods=())
+            replace(entry, workload=self._pod_name(secret, entry.workload), blocking_pods=(), other_secret="")
             if self._hides(secret, entry.namespace)
             else entry
             for entry in workloads

@@ -16,6 +16,7 @@ store continues from the last one.
     _vacancies.py chooses the workloads that get a first pod; first_pods.py follows each such pod
     _holds.py     lets a held pod pass `verify` before all else; _hold_facts.py tells the leader which pods hold
     _pause.py     keeps a paused canary at its first pods; _precedence.py decides which of two canaries waits
+    _waiting.py   says which workloads a canary waits for
     _suspects.py  finds what else may have caused the failure for which a version is undone
     cut_off.py    holds a canary for a pod without a connection; podless.py finds workloads whose pod is to come
     consumers.py  tells users how the workloads of a secret are configured

@@ -1,7 +1,9 @@
-"""Decides which of two canaries waits, if each can get its first pod only by restarting the same workload. Pure.
+"""Decides which of two canaries waits, if they need the same workload. Pure.
 
-They would otherwise replace each other's pod again and again. All canaries are in one order, so no two wait for each
-other. Those without a pause come first, because they must not wait for a user. Among equals, the older comes first.
+If each can get its first pod only by a restart, they would otherwise replace each other's pod again and again. If a
+held pod has failed with both versions, each needs a pod of its own. All canaries are in one order, so no two wait for
+each other. Those without a pause come first, because they must not wait for a user. Among equals, the older comes
+first.
 """
 
 from __future__ import annotations
@@ -17,13 +19,13 @@ from node.store.records import Record
 
 def reserved_pods(
     record: Record, active: Iterable[Record], pods: Iterable[Pod], replicas: Mapping[str, Replicas]
-) -> set[str]:
-    """Return the UIDs of other canaries' first pods, which a restart for a first pod of `record` must not replace."""
+) -> dict[str, str]:
+    """Return other canaries' first pods, which a restart for one of `record` must not replace: the secrets by UID."""
     canary = record.trying
     if canary is None:
-        return set()
+        return {}
     by_uid = {pod.uid: pod for pod in pods}
-    reserved = set()
+    reserved = {}
     for other in active:
         if other.trying is None or _order(other.name, other.trying) >= _order(record.name, canary):
             continue
@@ -33,8 +35,28 @@ def reserved_pods(
             if pod is None or is_bystander(other.name, pod):
                 continue
             if _waits_for(canary, first, replicas.get(first.workload)):
-                reserved.add(pod.uid)
+                reserved[pod.uid] = other.name
     return reserved
+
+
+def held_pods_of_others(record: Record, active: Iterable[Record]) -> set[str]:
+    """Return the UIDs of the pods in which the version of another secret has yet to pass `verify`."""
+    others = (other.trying.held_first for other in active if other.trying and other.name != record.name)
+    return {first.uid for first in others if first is not None and first.uid}
+
+
+def ahead_in_turn(record: Record, active: Iterable[Record]) -> str:
+    """Return a secret whose held pod comes before that of `record` in the same workload, or ""."""
+    canary = record.trying
+    if canary is None or canary.held_first is None:
+        return ""
+    for other in active:
+        if other.trying is None or other.trying.held_first is None:
+            continue
+        is_earlier = _order(other.name, other.trying) < _order(record.name, canary)
+        if is_earlier and other.trying.held_first.workload == canary.held_first.workload:
+            return other.name
+    return ""
 
 
 def _order(secret: str, canary: Canary) -> tuple[bool, int, str]:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Set
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass
 from functools import cached_property
 
+from node.canaries import _precedence
 from node.canaries._hold_facts import Holds
 from node.canaries.health import Listing
 from node.canaries.replicas import Replicas
@@ -40,8 +41,8 @@ class Seen:
     """The fields that the version changes. If they are not known, every pod counts as reading one."""
     holds: Holds | None = None
     """None unless the storage level allows holding pods."""
-    reserved: Set[str] = frozenset()
-    """The UIDs of other canaries' first pods that this one must leave running."""
+    active: Sequence[Record] = ()
+    """All secrets whose canaries run."""
 
     @property
     def canary(self) -> Canary:
@@ -52,6 +53,11 @@ class Seen:
     def reports(self) -> list[CanaryReport]:
         """The reports that count, because they are about the secret's latest change."""
         return [report for report in self.by_node.values() if report is not None and report.index == self.record.index]
+
+    @cached_property
+    def reserved(self) -> Mapping[str, str]:
+        """Other canaries' first pods that this one must leave running: their secrets by UID."""
+        return _precedence.reserved_pods(self.record, self.active, self.listing.pods, self.replicas or {})
 
     @property
     def all_reported(self) -> bool:

@@ -14,11 +14,12 @@ from node.canaries.first_pods import MAX_STEPS, FirstPodWatch, WorkloadView, ope
 from node.canaries.health import HolderState
 from node.canaries.progress import Rollback
 from node.canaries.replicas import MIN_READY_PODS
-from node.canaries.updates import Phase, Update
+from node.canaries.updates import Phase, Update, is_leaving
 from node.model._roles import Assignment, Check, Role, decide_roles, with_role
 from node.store.canary import MAX_FIRST_PODS, Canary, FirstPod
 
 _WITHOUT_NEW_PODS: Final = (Phase.GONE, Phase.PAUSED)
+_NO_PODS: Final = WorkloadView(pods=(), replicas=None, states={}, connected=set(), kept=set())
 
 
 def awaits_first_pod(canary: Canary) -> bool:
@@ -61,7 +62,8 @@ class Vacancies:
             )
             for name, view in self.views.items()
         ]
-        return decide_roles(self.secret, workloads)
+        chosen = canary.held_first.workload if canary.held_first else ""
+        return decide_roles(self.secret, workloads, chosen if chosen in self.views else "")
 
     def phases(self, canary: Canary) -> dict[str, Phase]:
         """Return the phase of each workload whose first pod is awaited."""
@@ -93,6 +95,8 @@ class Vacancies:
         return tuple(advanced)
 
     def _advance_one(self, canary: Canary, first: FirstPod, excused: Set[str], now: float) -> FirstPod | Rollback:
+        if first == canary.held_first:
+            return self._advance_held(canary, first, now)
         if canary.is_paused and first.holds_place:
             return self._keep_place(first, excused, now)
         if not first.is_awaited:
@@ -100,6 +104,27 @@ class Vacancies:
         if not self._takes_part(first.workload, excused):
             return first._replace(evict="", evict_uid="", outcome="dropped")
         return self._watch(first).advance(first, self.views[first.workload], now)
+
+    def _advance_held(self, canary: Canary, first: FirstPod, now: float) -> FirstPod | Rollback:
+        """Follow the pod that all others wait for, whatever has become of its workload since the write."""
+        watch = self._watch(first)
+        if not first.is_awaited:
+            return first  # it waits for its turn
+        if watch.has_verified and first.uid not in self.staying and not self._takes_part(first.workload, set()):
+            return first._replace(uid="", evict="", evict_uid="", outcome="waived")
+        view = self.views.get(first.workload, _NO_PODS)
+        if canary.is_paused and first.uid in self.staying and view.pod(first.uid) is None:
+            return first  # the pod has left its workload, and still has the version
+        return watch.advance_held(first, view, now, is_paused=canary.is_paused)
+
+    def reopen(self, first: FirstPod) -> FirstPod:
+        """Return a vacancy for a held pod whose turn has come. The pod that has failed with several secrets goes."""
+        view = self.views.get(first.workload, _NO_PODS)
+        vacancy = open_vacancy(first.workload, first.account, view.pods, first.steps)
+        for pod in view.pods:
+            if pod.uid in view.states and not is_leaving(pod):
+                return vacancy._replace(evict=pod.name, evict_uid=pod.uid)
+        return vacancy
 
     def _keep_place(self, first: FirstPod, excused: Set[str], now: float) -> FirstPod:
         """Follow a first pod during a pause, even after it has passed, because a user has yet to check it.

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import Any, Final
 
-from node.canaries import _hold_facts, _precedence
+from node.canaries import _hold_facts
 from node.canaries._commands import audited_command as audited_command  # noqa: PLC0414  # it is released here
 from node.canaries._commands import log_step
 from node.canaries._seen import Seen
@@ -301,7 +301,6 @@ class CanaryDriver:
             await asyncio.sleep(DECISION_PAUSE_SECONDS)
         has_first_pods = self._store.level >= Level.FIRST_PODS
         replicas = self._observer.replicas(record) if self._observer and has_first_pods else None
-        active = filter(None, map(self._store.get, self._trials))
         seen = Seen(
             record=record,
             by_node=reports,
@@ -314,7 +313,7 @@ class CanaryDriver:
             connected=connected,
             changes=self._changes.get(record.name),
             holds=self._holds_of(record),
-            reserved=_precedence.reserved_pods(record, active, pods.pods, replicas or {}),
+            active=list(filter(None, map(self._store.get, self._trials))),
         )
         step = trial.next_step(seen)
         if isinstance(step, Undo):

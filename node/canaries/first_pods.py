@@ -18,7 +18,7 @@ Every step is stored in a FirstPod, so a new leader or another safe-control cont
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from node.canaries._hold_facts import has_hold
@@ -56,6 +56,8 @@ class WorkloadView:
     """Whether the storage level allows holds, and the workload is no bystander, whose check others cannot rely on."""
     reserved: Set[str] = frozenset()
     """The UIDs of other canaries' first pods that a restart must not replace."""
+    is_promised: bool = False
+    """All other pods wait for its held pod (`Canary.held_first`)."""
 
     @property
     def must_delay_restart(self) -> bool:
@@ -196,6 +198,24 @@ class FirstPodWatch:
             return first  # a time limit has passed, and a pause has none
         return result
 
+    def advance_held(self, first: FirstPod, view: WorkloadView, now: float, *, is_paused: bool) -> FirstPod | Rollback:
+        """Do `advance` for the pod that all others wait for. If it never comes, the version is undone."""
+        view = replace(view, is_promised=True)
+        result = self.advance_paused(first, view, now) if is_paused else self.advance(first, view, now)
+        if isinstance(result, Rollback) or result.outcome in ("", "passed"):
+            return result
+        if self.has_verified:
+            return result._replace(outcome="waived")
+        if not is_paused and now - self._progress_at >= PROGRESS_TIMEOUT_SECONDS:
+            why = f"it could not make room for a held pod {_IN_TIME}; check its replicas and disruption budget"
+            return _give_up(first, why)
+        return result._replace(outcome="")
+
+    @property
+    def has_verified(self) -> bool:
+        """Whether some first pod of the workload has passed `verify` while it was held."""
+        return bool(self._verified_uid)
+
     def _fill_during_pause(self, first: FirstPod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
         """Find a first pod for a workload that has had none yet, or has lost it."""
         if first.steps > MAX_STEPS:
@@ -278,7 +298,8 @@ class FirstPodWatch:
         if idle_seconds >= PROGRESS_TIMEOUT_SECONDS:
             hint = "check that safe-control is running, and its Events and quotas"
             return _give_up(first, f"no restart has brought a new pod {_IN_TIME}; {hint}")
-        with_previous = [pod for pod in view.ready if pod.uid not in view.states and pod.uid not in view.kept]
+        running = [pod for pod in view.pods if not (is_pending(pod) or is_disrupted(pod))]
+        with_previous = [pod for pod in running if pod.uid not in view.states and pod.uid not in view.kept]
         if any(pod.name == first.evict for pod in with_previous):
             return first
         if not with_previous or not (view.is_calm or idle_seconds >= CALM_SECONDS):
@@ -295,9 +316,9 @@ class FirstPodWatch:
         if candidates:
             pod = min(candidates, key=_eviction_order)
             return first._replace(evict=pod.name, evict_uid=pod.uid, steps=first.steps + 1)
-        if view.replicas is not None and view.replicas.obstacle is not None:
+        if view.replicas is not None and view.replicas.obstacle is not None and not view.can_restart_safely:
             return first._replace(evict="", evict_uid="", outcome="dropped")
-        if view.blocking and (first.steps or view.can_spare_pod):
+        if view.blocking and (first.steps or view.can_spare_pod or view.can_restart_safely):
             return first  # it could not restart either, and the replacement of such a pod fills the vacancy
         if not first.steps:
             has_nothing_to_lose = view.is_calm and not view.ready
@@ -327,9 +348,13 @@ def _needs_restart(first: FirstPod, view: WorkloadView, idle_seconds: float) -> 
     """Return whether a restart is to bring the first pod of a workload that holds, instead of an eviction."""
     if view.replicas is None or not view.can_restart_safely or view.stuck or view.blocking:
         return False
-    if first.awaits_restart or view.replicas.obstacle is not None or view.replicas.keeps_all_pods:
+    if first.awaits_restart:
         return True
-    return bool(view.ready) and not view.can_spare_pod and idle_seconds >= CALM_SECONDS
+    if not view.ready and not view.is_promised:
+        return False  # it has nothing to lose, and a whole restart ends its outage sooner
+    if view.replicas.obstacle is not None or view.replicas.keeps_all_pods:
+        return True
+    return not view.can_spare_pod and idle_seconds >= CALM_SECONDS
 
 
 def _age_order(pod: Pod) -> tuple[int, str]:

@@ -215,6 +215,11 @@ class PodHealth:
             if present != self._baselines.get(pod.uid) and not admission_index(record.name, canary, pod.full_name):
                 self._baselines[pod.uid] = present
 
+    def forget_failure(self) -> None:
+        """Drop `failure`, because another secret may have caused it."""
+        self.failure = ""
+        self.failed_pod = ""
+
     def _note_starting(self, listed: Iterable[tuple[Pod, Health]], wave_began_ms: int, now: float) -> None:
         """Record when each pod was last seen starting, for `may_be_starting`.
 

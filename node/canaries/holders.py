@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from node.delivery import policy
 from node.delivery.receipts import Receipt
-from node.delivery.rollout import application_health, started_on_trial
+from node.delivery.rollout import application_health, cannot_start, started_on_trial
 from node.store.canary import admission_index
 from node.store.records import Record
 from sidecar.wire import names
@@ -97,7 +97,7 @@ def _reports_problem(record: Record, receipt: Receipt) -> bool:
     """Return whether the pod's application is unhealthy, or a restart would create a pod that cannot start."""
     if not receipt.connected or (report := receipt.report) is None:
         return False
-    if receipt.tries_at_startup and (report.missing or report.render):
+    if cannot_start(receipt):
         return True
     return bool(report.unwell) and not _guards(record, receipt)
 

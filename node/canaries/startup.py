@@ -171,19 +171,21 @@ class StartupStage:
             for name, update in self.updates.items()
         }
 
-    def follow_checks(self, record: Record, by_pod: Mapping[str, Check]) -> None:
+    def follow_checks(self, by_pod: Mapping[str, Check]) -> None:
         """Take in what `verify` has shown in each pod, by namespace/name. Call it after `follow_replicas`."""
-        checks = {}
-        for name, view in self._vacancies.views.items():
-            checks[name] = combined(by_pod.get(pod.full_name, Check.UNKNOWN) for pod in view.pods)
-            if checks[name] is Check.UNKNOWN and (name, CHECK_FAILS) in record.skipped:
-                checks[name] = Check.REFUSED  # the pods that showed it were replaced, and the new ones are held
-        self._vacancies.checks = checks
+        self._vacancies.checks = {
+            name: combined(by_pod.get(pod.full_name, Check.UNKNOWN) for pod in view.pods)
+            for name, view in self._vacancies.views.items()
+        }
 
-    def with_useless_check(self, canary: Canary, excused: Set[str]) -> set[str]:
-        """Return the workloads whose role is to be skipped, because their check could only undo a right value."""
-        roles = self._vacancies.roles(canary, excused)
-        return {name for name, each in roles.items() if each.reason == CHECK_FAILS}
+    def with_useless_check(self, canary: Canary, unhealthy: Set[str], earlier: Set[str]) -> set[str]:
+        """Return the workloads whose role is to be skipped, because their check could only undo a right value.
+
+        Those that were skipped `earlier` stay so until their check passes, since the better one's pods come and go.
+        """
+        roles = self._vacancies.roles(canary, unhealthy)
+        still_failing = {name for name in earlier if self._vacancies.checks.get(name) is not Check.PASSES}
+        return still_failing | {name for name, each in roles.items() if each.reason == CHECK_FAILS}
 
     def set_bystanders(self, workloads: Set[str], *, are_awaited: bool) -> None:
         """Let these workloads go after all others, or take no part. Call it after each `follow`."""
@@ -233,6 +235,10 @@ class StartupStage:
         """Return the step that asks for the first pod of a workload that holds, if that is due."""
         first_pods = self._vacancies.open_holding(canary, excused)
         return None if first_pods is None else _step_to(canary, first_pods)
+
+    def reopen_held(self, canary: Canary, first: FirstPod) -> WorkloadStep | None:
+        """Return the step that asks for a held pod again, after it has waited for another secret's."""
+        return _step_to(canary, (self._vacancies.reopen(first),))
 
     def _step_beside_awaited(self, canary: Canary, excused: Set[str]) -> WorkloadStep | None:
         """Let the other first pods come while a verified one is still observed."""

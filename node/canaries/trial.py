@@ -16,15 +16,16 @@ from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import replace
 from typing import Final
 
+from node.canaries import _waiting
 from node.canaries._bystanders import UNNAMED, Bystanders
 from node.canaries._failures import ReportedFailures
-from node.canaries._holds import HoldStage, any_workload_holds, with_hold
+from node.canaries._holds import HoldStage, must_guard_waves, with_hold
 from node.canaries._pause import PausedWave, PauseStatus
 from node.canaries._seen import Seen
 from node.canaries._stage import Stage
 from node.canaries._suspects import Suspects
 from node.canaries._undo import Undo
-from node.canaries.cut_off import CUT_OFF, CutOffPods
+from node.canaries.cut_off import CutOffPods
 from node.canaries.health import HolderState, Listing, PodHealth, facts_of
 from node.canaries.progress import Admission, CanaryProgress, Rollback
 from node.canaries.readers import Readers
@@ -43,7 +44,6 @@ from node.store.records import Record
 
 FIRST_LIST_SECONDS: Final = 3.0
 """How long the choice of the first pod waits for the first list of pods."""
-_BEFORE_NEW_PODS: Final = (Phase.NOT_RESTARTED, Phase.NOT_EVICTED, Phase.UPDATING)
 
 Step = Admission | WorkloadStep | Rollback
 
@@ -62,7 +62,7 @@ class Trial:
     candidates: set[str]
     """The service accounts whose new pods could try the version."""
     has_hold: bool
-    """Whether some workload holds. Each step stores it, so that a later write cannot bypass the hold."""
+    """Whether the last step is to set `Canary.has_hold`."""
 
     def __init__(self) -> None:
         self._progress = CanaryProgress()
@@ -89,6 +89,8 @@ class Trial:
         self._failures = ReportedFailures(self._health)
         self._pause: PauseStatus | None = None
         """Where the pause stood at the last decision, or None if the canary was not paused."""
+        self._other_secrets: dict[str, str] = {}
+        """The secret whose canary comes first in a workload, by workload."""
         self.candidates = set()
         self.has_hold = False
 
@@ -127,13 +129,21 @@ class Trial:
             return None  # a new leader cannot tell yet whose failures count
         wave_step = self._decide_waves(seen)
         if isinstance(wave_step, Undo):
-            return with_hold(wave_step, seen)
+            return self._after_failure(seen, wave_step)
         if self._health.failure:
-            return with_hold(Undo(self._health.failure, self._health.failed_pod), seen)
+            return self._after_failure(seen, Undo(self._health.failure, self._health.failed_pod))
         step = self._advance(seen, wave_step)
         if isinstance(step, Rollback):
             return Undo(step.why)  # the startup stage gives up on a workload, and blames no pod
+        self.has_hold |= must_guard_waves(seen, step)
         return step
+
+    def _after_failure(self, seen: Seen, undo: Undo) -> WorkloadStep | Undo:
+        step = self._hold.instead_of(undo, seen)
+        if step is None:
+            return with_hold(undo, seen)
+        self._health.forget_failure()
+        return replace(step, admission=self._annotated(seen.record, seen.listing, step.admission))
 
     def _take_in(self, seen: Seen) -> None:
         """Bring all that this leader remembers up to date. This decides nothing."""
@@ -146,7 +156,9 @@ class Trial:
             self._pause = None
             self._startup.restart_timers()
         self._tried |= canary.tried
-        self.has_hold = any_workload_holds(seen)
+        self.has_hold = False
+        self._hold.update(seen)
+        self._other_secrets = _waiting.other_secrets(seen)
         self._readers = Readers(record, seen.changes or FieldChanges())
         connected = seen.connected if seen.all_reported else None
         self._cut_off.update(record.name, seen.listing, connected, seen.now)
@@ -155,8 +167,10 @@ class Trial:
             self._follow_restarts(seen)
         self._follow_bystanders(seen)
         if seen.all_reported and seen.holds is not None and self._startup.updates:
-            self._startup.follow_checks(record, seen.holds.checks)
-            self._useless_checks = self._startup.with_useless_check(canary, self._excused_as_unhealthy)
+            self._startup.follow_checks(seen.holds.checks)
+            self._useless_checks = self._startup.with_useless_check(
+                canary, self._unhealthy.workloads, self._useless_checks
+            )
 
     def _advance(self, seen: Seen, wave_step: Admission | None) -> Step | None:
         """Return the next step of a canary in which no pod has failed.
@@ -175,7 +189,7 @@ class Trial:
         return self._decide_in(self._stage(seen, wave_step), seen, wave_step)
 
     def _stage(self, seen: Seen, wave_step: Admission | None) -> Stage:
-        if self._hold.awaits_held_pod(seen, self._excused_workloads):
+        if self._hold.awaits_held_pod(seen, self._unable_to_hold):
             return Stage.HELD_POD
         if seen.canary.is_paused:
             return Stage.PAUSE
@@ -185,7 +199,8 @@ class Trial:
 
     def _decide_in(self, stage: Stage, seen: Seen, wave_step: Admission | None) -> Step | None:
         if stage is Stage.HELD_POD:
-            hold_step = self._hold.next_step(seen, self._excused_workloads)
+            hold_step = self._hold.next_step(seen, self._unable_to_hold)
+            self.has_hold = True
             return self._with_findings(seen.record, seen.listing, hold_step)
         if stage is Stage.PAUSE:
             return self._decide_pause(seen, wave_step)
@@ -317,33 +332,18 @@ class Trial:
         canary = record.trying
         if canary is None or canary.index != self._put_index:
             return []
-        remaining = self._health.remaining_seconds()
-        phases = {name: Phase.OBSERVED if seconds else Phase.STARTING for name, seconds in remaining.items()}
-        unfinished = self._startup.unfinished(self._excused_workloads)
-        for name, update in self._startup.updates.items():
-            is_last_hope = not (unfinished or self._tried) and update.skipped_as
-            if is_last_hope or (name in unfinished and canary.restarts(update.account)):
-                phases[name] = update.phase
-        phases |= self._startup.waiting_for(canary)
+        phases = _waiting.startup_phases(canary, self._startup, self._excused_workloads, is_tried=self._tried)
         blocking = self._startup.blocking_pods(canary)
-        phases |= {name: Phase.STALLED for name in blocking if phases.get(name) in _BEFORE_NEW_PODS}
-        reasons = {name: phase.value for name, phase in phases.items()}
-        reasons |= {name: SLOW_PROBES for name in self._health.slow_workloads() if phases.get(name) is Phase.OBSERVED}
-        reasons |= {pod.group: CUT_OFF for pod in self._cut_off.lasting}
-        return [
-            CanaryWorkload(
-                workload=name, reason=reason, seconds=remaining.get(name, 0), blocking_pods=blocking.get(name, ())
-            )
-            for name, reason in sorted(reasons.items())[:MAX_SKIPPED]
-        ]
+        return _waiting.describe(phases, blocking, self._other_secrets, self._health, self._cut_off)
 
     @property
     def _excused_workloads(self) -> set[str]:
-        return self._excused_as_unhealthy | self._useless_checks
+        return self._unable_to_hold if self._excuses else self._useless_checks
 
     @property
-    def _excused_as_unhealthy(self) -> set[str]:
-        return self._unhealthy.workloads if self._excuses else set()
+    def _unable_to_hold(self) -> set[str]:
+        """An unhealthy workload is promised no held pod, even if it is not excused for lack of another."""
+        return self._unhealthy.workloads | self._useless_checks
 
     def _awaits_list(self, seen: Seen) -> bool:
         """Return whether the next step needs the first pod list, or one that can explain a reported failure."""
@@ -362,7 +362,8 @@ class Trial:
         self._excuses = self._tried or any(self._can_try(seen.record, pod) for pod in readers or seen.listing.pods)
         for pod in seen.listing.pods:
             was_unhealthy = self._excuses and self._unhealthy.includes(pod)
-            self._failures.set_excused(pod, was_unhealthy or pod.group in self._useless_checks)
+            has_other_cause = pod.group in self._useless_checks or self._hold.excuses(seen, pod)
+            self._failures.set_excused(pod, was_unhealthy or has_other_cause)
         self._health.update(seen.record, holders, seen.listing, seen.now, self._failures.excused_uids)
         for pod in self._health.started_well():
             proof = proof_of(facts_of(seen.record.name, pod)._replace(started_with_value=True))
@@ -401,7 +402,7 @@ class Trial:
                     seen.listing,
                     self._readers,
                     may_hold=seen.holds is not None,
-                    reserved=seen.reserved,
+                    reserved=seen.reserved.keys(),
                 )
 
     def _follow_bystanders(self, seen: Seen) -> None:

@@ -3,6 +3,9 @@
 Their failures say nothing about the version. A workload is unhealthy if all pods of one of its templates are, because
 its new pods would then fail with any value. For a Job or CronJob, the last run decides. A pod that was healthy
 and gets the version while it runs counts even in such a workload.
+
+A pod that is restarted for the version, and that lost its readiness only after the write, excuses nothing. Otherwise a
+few seconds of trouble would take the one workload that can notice a wrong value out of the canary.
 """
 
 from __future__ import annotations
@@ -41,18 +44,29 @@ class AlreadyUnhealthy:
 
     def update(self, record: Record, listing: Listing, holders: Set[str], failing: Set[str]) -> None:
         """Take in a pod list. `holders` have had the version, and the sidecars of `failing` report a problem (UIDs)."""
+        assert record.trying is not None
+        held = record.trying.held_first
         for name, pods in listing.by_workload().items():
             health = {pod.uid: _is_healthy(pod, listing.wall_ms, pod.uid in failing) for pod in pods}
             if False not in health.values() and not any(map(self.includes, pods)):
                 continue
+            if held is not None and held.workload == name:
+                continue  # it was healthy enough to be chosen
             judged = [pod for pod in pods if health[pod.uid] is not None]
+            has_recovered = any(health[pod.uid] and pod.uid in self._uids for pod in judged)
             self._update_pods(record, judged, health, holders)
-            if not holders.isdisjoint(health):
+            without_version = [pod for pod in judged if pod.uid not in holders and not may_have_version(record, pod)]
+            if not without_version:
                 continue
-            if without_version := [pod for pod in judged if not may_have_version(record, pod)]:
+            is_failing = self._is_failing(
+                without_version, was_listed=(name, UNHEALTHY) in record.skipped, health=health
+            )
+            # Once pods have the version, the failing ones may only have been replaced. So it takes a recovery.
+            has_holder = not holders.isdisjoint(health)
+            if is_failing and not has_holder:
+                self.workloads.add(name)
+            elif not is_failing and (has_recovered or not has_holder):
                 self.workloads.discard(name)
-                if self._is_failing(without_version, was_listed=(name, UNHEALTHY) in record.skipped, health=health):
-                    self.workloads.add(name)
 
     def _update_pods(
         self, record: Record, pods: Sequence[Pod], health: dict[str, bool | None], holders: Set[str]
@@ -64,7 +78,9 @@ class AlreadyUnhealthy:
                     self._uids.discard(pod.uid)
                     if not (pod.restarts or pod.is_job or may_have_version(record, pod)):
                         self._serving.add(pod.uid)
-            elif _was_unready_at(pod, record.written_ms) or not (holders or may_have_version(record, pod)):
+            elif _was_unready_at(pod, record.written_ms) or not (
+                holders or may_have_version(record, pod) or _has_only_lost_readiness(pod)
+            ):
                 self._uids.add(pod.uid)
 
     def _is_failing(self, pods: Sequence[Pod], *, was_listed: bool, health: dict[str, bool | None]) -> bool:
@@ -108,6 +124,14 @@ def _was_unready_at(pod: Pod, at_ms: int) -> bool:
     if status is None or status.ready:
         return False
     return pod.created_ms <= at_ms if status.is_starting else status.ready_changed_ms + 1000 <= at_ms
+
+
+def _has_only_lost_readiness(pod: Pod) -> bool:
+    """Return whether a pod that is restarted for new versions was Ready before, and is in no crash loop."""
+    status = pod.status
+    if status is None or not pod.restarts or pod.is_job:
+        return False
+    return not (status.ready or status.is_starting or status.looping_until_ms)
 
 
 def may_have_version(record: Record, pod: Pod) -> bool:

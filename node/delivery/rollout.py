@@ -258,6 +258,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         verifies=receipt.verifies,
         outside_canary=is_applier or (pinned and not _uses(receipt, due.name)),
         lacks_secret=_lacks_secret(receipt),
+        cannot_start=cannot_start(receipt) or UNSET,
         holds=receipt.holds,
         held=report.held,
         held_version=report.held_for.get(newest.name, 0),
@@ -268,6 +269,12 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
 def _waits_for_room(record: Record, problem: str) -> bool:
     """Return whether an applier's problem is only that wait, during which applications keep a login that works."""
     return record.is_held and reasons.is_wait_for_room(problem)
+
+
+def cannot_start(receipt: Receipt) -> bool:
+    """Return whether a restart would replace the pod with one that waits for a secret or a rendered file."""
+    report = receipt.report or _NO_REPORT
+    return receipt.tries_at_startup and bool(report.missing or report.render)
 
 
 def _lacks_secret(receipt: Receipt) -> bool | UnsetType:

@@ -130,6 +130,7 @@ WORKLOAD_STATES: Final = {
     "stalled": "has not replaced its pods",
     "paused": "is paused, or its update strategy keeps its pods",
     "unhealthy": "was already unhealthy",
+    "check_fails": "already fails its check, and so gets the value last",
     "unread": "is not known to be read by any pod",
     "cut_off": "has a running pod that is not connected",
     "slow_probes": "has probes that can act later than the canary waits",
@@ -146,6 +147,7 @@ class CanaryWorkload(Answer, frozen=True, kw_only=True):
     reason: Annotated[str, one_of(*WORKLOAD_STATES)]
     seconds: Annotated[int, doc("How much longer it is observed; 0 if it is not.")] = 0
     blocking_pods: Annotated[tuple[str, ...], doc("The unready pods that keep a StatefulSet from replacing any.")] = ()
+    other_secret: Annotated[str, doc("For the reason other_canary, that secret; empty if you may not see it.")] = ""
 
     @property
     def namespace(self) -> str:
@@ -154,7 +156,8 @@ class CanaryWorkload(Answer, frozen=True, kw_only=True):
     @property
     def description(self) -> str:
         kind, _, name = self.workload.partition("/")[2].rpartition("/")
-        return f"{kind or 'workload'} {self.namespace}/{name} {WORKLOAD_STATES.get(self.reason, self.reason)}"
+        text = f"{kind or 'workload'} {self.namespace}/{name} {WORKLOAD_STATES.get(self.reason, self.reason)}"
+        return f"{text} ({self.other_secret})" if self.other_secret else text
 
 
 SkippedWorkloads = Annotated[
@@ -503,6 +506,7 @@ class Standing(Pod, frozen=True, kw_only=True):
     ] = False
     login_ended: Annotated[bool, doc("The secret does not accept the values of `in_use` any more.")] | UnsetType = UNSET
     lacks_secret: Annotated[bool, doc("A new pod like this one would wait for a missing secret.")] | UnsetType = UNSET
+    cannot_start: Annotated[bool, doc("It would wait for a secret, or for a rendered file.")] | UnsetType = UNSET
     held: Annotated[str, doc("While `hold=yes` keeps it from becoming Ready: the last answer of `verify`.")] = ""
     held_version: Annotated[int, doc("The version of this secret for which it is held; 0 for none.")] = 0
     verified: Annotated[bool, doc("It was held for the newest version, and `verify` has passed with it.")] = False

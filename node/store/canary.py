@@ -163,7 +163,18 @@ class Canary(Stored, frozen=True):
     """The workloads that were left out by the check which resumed it. They join `Record.skipped` only at the end,
     because a running canary does not wait for a skipped workload."""
     has_hold: Annotated[bool, since(Level.AUTHORS)] = False
-    """Some workload of the secret holds its new pods, whether or not it reads what `version` changes."""
+    """The canary has begun with a held pod. Once it has a wave, also if some workload holds only other fields."""
+
+    @property
+    def held_first(self) -> FirstPod | None:
+        """The first pod that must pass `verify`, while the canary has gone no further.
+
+        Its workload is never passed over. The outcome "dropped" means here that it waits for another secret's turn.
+        """
+        is_alone = len(self.first_pods) == 1 and not (self.pods or self.accounts) and self.wave == Wave.ONE_POD
+        if self.has_hold and is_alone and self.first_pods[0].outcome in ("", "dropped"):
+            return self.first_pods[0]
+        return None
 
     @property
     def would_bypass_hold(self) -> bool:

@@ -20,6 +20,7 @@ _EXPLANATIONS: Final[dict[str, str]] = {
     NotHeld.UNHEALTHY: "a canary skips a workload that is already unhealthy; check `kubectl rollout status`",
 }
 _RELOADS: Final = "its running pods reload the value, and only a new pod is held; use `raftsafe.io/notify: restart`"
+_CANNOT_START: Final = "a canary skips it, because a new pod would wait for a secret or a file; `safe doctor` names it"
 _OLD_SIDECAR: Final = "its sidecar is older than 0.10.0; upgrade the sidecar's image, and run `kubectl rollout restart`"
 _OLD_NODE: Final = "can fail requests even if it has `hold=yes`: a store node is older than 0.10.0; upgrade the store"
 _UNVERIFIED: Final = (
@@ -66,6 +67,8 @@ def _why_not_held(pod: Consumer, reported: Standing | None) -> str:
         return _RELOADS
     if pod.not_held:
         return _EXPLANATIONS.get(pod.not_held, pod.not_held)
+    if reported is not None and (reported.cannot_start or reported.lacks_secret):
+        return _CANNOT_START
     if reported is not None and not reported.holds:
         return _OLD_SIDECAR
     return ""

@@ -8,7 +8,6 @@ from node.model._roles import Assignment, Role, WorkloadFacts, check_of, combine
 from node.model.answers import Standing
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS, NotHeld
-from sidecar.wire import reasons
 from statefulset.client.merge import Rollout, full_name
 
 
@@ -54,7 +53,7 @@ def _facts(name: str, pods: Sequence[Consumer], reports: Mapping[str, Standing])
     reported = [reports[each] for each in names if each in reports]
     # The sidecars know more than the spec, such as that a template names only other secrets.
     is_denied = bool(reported) and all(pod.outside_canary or pod.tries_at_startup is False for pod in reported)
-    cannot_start = any(pod.lacks_secret or pod.reason == reasons.RENDER_FAILED for pod in reported)
+    cannot_start = any(pod.cannot_start or pod.lacks_secret for pod in reported)
     restarted = [pod for pod in pods if is_restarted(pod)]
     not_held = {pod.not_held for pod in pods}
     # It is unknown here which pod has the present template, so all must hold.

@@ -10,12 +10,14 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
+from node.model._roles import CHECK_FAILS, Assignment
 from node.model.answers import HIDDEN, Standing
 from node.model.answers_consumers import Consumers
 from node.model.evidence import JOB_KINDS
 from sidecar.wire import _sentences
 from sidecar.wire._sentences import NotifyWords
 from statefulset.client.merge import Rollout, full_name
+from statefulset.rollouts import _predicted_roles
 
 _MAX_WORKLOADS_SHOWN: Final = 5
 _STATUS: Final = re.compile(re.escape(NotifyWords.ANSWERED) + r"(\d{3})\b")
@@ -39,7 +41,7 @@ _CORRECT_PATH: Final = "correct the path in `raftsafe.io/verify`"
 _RAISE_TIMEOUT: Final = "if the application needs longer to answer, raise `timeout=` in `raftsafe.io/verify`"
 _ANY_ANSWER: Final = "unless that value has stopped working, correct `raftsafe.io/verify` or its endpoint"
 _FOREIGN: Final = (
-    "a workload in another namespace can undo a right value, because its check already fails with the present value; "
+    "a workload in another namespace {risk}, because its check already fails with the present value; "
     "ask its team to correct `raftsafe.io/verify`"
 )
 
@@ -107,16 +109,29 @@ def describe_failing_checks(rollout: Rollout, consumers: Consumers, namespace: s
     With `namespace`, the workloads of other namespaces are not named.
     """
     sentences: dict[str, str] = {}
+    roles = _predicted_roles.predict(consumers, rollout)
+    last = (each for each in consumers.consumers if _is_last(roles.get(_predicted_roles.workload_of(each))))
+    last_pods = {f"{each.namespace}/{each.pod}" for each in last}
     for workload, pod in pods_with_failing_check(rollout, consumers):
+        risk = _risk(pod, is_last=full_name(pod) in last_pods)
         if pod.namespace == HIDDEN or namespace not in ("", pod.namespace):
-            sentences[HIDDEN] = _FOREIGN
+            sentences[risk] = _FOREIGN.format(risk=risk)
         elif workload not in sentences:
-            sentences[workload] = _describe_failing_check(workload, pod)
+            sentences[workload] = _describe_failing_check(workload, pod, risk)
     return list(sentences.values())[:_MAX_WORKLOADS_SHOWN]
 
 
-def _describe_failing_check(workload: str, pod: Standing) -> str:
-    risk = "can undo a right value" if _tries_anyway(pod) else "may not try the value, or can undo a right one"
+def _is_last(assignment: Assignment | None) -> bool:
+    return assignment is not None and assignment.reason == CHECK_FAILS
+
+
+def _risk(pod: Standing, *, is_last: bool) -> str:
+    if is_last:
+        return "gets the value last, without trying it"
+    return "can undo a right value" if _tries_anyway(pod) else "may not try the value, or can undo a right one"
+
+
+def _describe_failing_check(workload: str, pod: Standing, risk: str) -> str:
     answer = pod.unwell.replace("; ", ", ")  # doctor takes what follows the first semicolon as the remedy
     return (
         f"{workload} {risk}, because its check already fails with the present value ({full_name(pod)}: {answer}); "
