@@ -1,0 +1,173 @@
+"""What the put says about the held workload is what happens, whatever follows in the cluster."""
+
+from __future__ import annotations
+
+import pytest
+
+from node.store import commands
+
+from .site import NAME, NEW, OTHER, App, Site
+
+UNVERIFIED = "despite `hold=yes`"
+
+
+def promise(app):
+    return f"one new pod of {app.kind} {app.namespace}/{app.name} must pass verify"
+
+
+def shop(replicas=2, **web):
+    site = Site()
+    apps = App(site, "shop/web", replicas, "key", **web), App(site, "shop/mailer", 2)
+    site.settle()
+    return site, *apps
+
+
+def write(site, name=NAME, *, wrong, pause=False):
+    if wrong:
+        site.wrong.add(name)
+    site.put(b"two", canary=True, pause=pause, name=name)
+    return site.advice(name)
+
+
+def finish(site):
+    for _ in range(400):
+        if site.is_on_trial(NAME) or site.is_on_trial(OTHER):
+            site.step()
+    return site.outcome
+
+
+def had_value(app, name=NAME):
+    return any(pod.started.get(name) == NEW for pod in app.created)
+
+
+@pytest.mark.parametrize("wrong", [True, False])
+@pytest.mark.parametrize("steps", [0, 2, 4])
+@pytest.mark.parametrize("web", [{"replicas": 1}, {}, {"replicas": 4}, {"kind": "StatefulSet"}], ids=str)
+def test_unreadiness_after_the_write_does_not_end_the_hold(web, steps, wrong):
+    site, web, mailer = shop(**web)
+    assert promise(web) in write(site, wrong=wrong)
+    for _ in range(steps):
+        site.step()
+    for pod in web.ready:
+        pod.sick_until = site.now + 60
+    assert finish(site).startswith("undone: shop/web-" if wrong else "passed")
+    assert had_value(mailer) != wrong
+
+
+@pytest.mark.parametrize("change", [{"replicas": 0}, {"paused": True}], ids=str)
+def test_a_workload_that_can_no_longer_hold_undoes_the_value_after_a_change_of_leader(change):
+    site, web, mailer = shop()
+    site.control_is_up = False
+    write(site, wrong=True)
+    site.run(9)
+    web.spec |= change
+    site.change_leader()
+    site.control_is_up = True
+    assert finish(site).startswith("undone: shop/web: this Deployment has not tried the version")
+    assert not had_value(mailer)
+
+
+def test_a_workload_that_was_unhealthy_takes_part_again_once_it_has_recovered():
+    site, web, _ = shop()
+    for pod in web.pods:
+        pod.sick_until = site.now + 40
+    site.run(6)
+    assert UNVERIFIED in write(site, wrong=True)
+    assert finish(site).startswith("undone: shop/web-")
+
+
+@pytest.mark.parametrize("replicas", [1, 2, 4])
+def test_a_workload_that_is_down_and_alone_gets_the_value_at_once(replicas):
+    site = Site()
+    web = App(site, "shop/web", replicas, "key")
+    site.settle()
+    for pod in web.pods:
+        pod.sick_until = site.now + 10_000
+    site.run(6)
+    write(site, wrong=False)
+    site.run(75)
+    assert len(web.ready) == replicas
+
+
+def test_no_hold_is_promised_if_a_new_pod_could_not_start():
+    site, web, _ = shop()
+    web.missing = ("shop/legacy",)
+    site.step()
+    said = write(site, wrong=True)
+    assert "must pass verify" not in said
+    assert UNVERIFIED in said
+
+
+def test_the_owners_hold_goes_before_another_teams():
+    site, web, mailer = shop(4)
+    guest = App(site, "guest/audit", 1, "ok")
+    site.settle()
+    assert promise(web) in write(site, wrong=True)
+    assert finish(site).startswith("undone: shop/web-")
+    assert not had_value(guest)
+    assert not had_value(mailer)
+
+
+@pytest.mark.parametrize("wrong", [True, False])
+@pytest.mark.parametrize(
+    ("name", "check"), [("shop/jobs", "refused"), ("guest/audit", "refused"), ("guest/audit", "down")]
+)
+def test_a_check_that_no_value_can_pass_goes_last_and_is_named(name, check, wrong):
+    site, web, _ = shop()
+    other = App(site, name, 1, check)
+    site.settle()
+    said = write(site, wrong=wrong)
+    assert promise(web) in said
+    assert f"Deployment {name} gets the value last" in said
+    assert finish(site).startswith("undone: shop/web-" if wrong else "passed")
+    assert not had_value(other)
+    assert wrong or site.record.skipped == ((other.full_name, "check_fails"),)
+
+
+def test_a_canary_that_waits_for_a_user_commits_nothing():
+    site, web, _ = shop(3, kind="StatefulSet")
+    site.add_budget(web, allowed=0)
+    web.pods[0].sick_until = site.now + 10_000
+    site.step(100)
+    write(site, wrong=False)
+    site.run(30)
+    index = site.store.index
+    for _ in range(120):
+        site.step()
+    assert site.store.index == index
+    assert site.outcome == "running"
+
+
+@pytest.mark.parametrize("steps_between", [0, 45])
+@pytest.mark.parametrize("wrong", [NAME, OTHER])
+@pytest.mark.parametrize("replicas", [1, 2, 4])
+def test_a_right_value_is_not_lost_for_another_secrets_wrong_one(replicas, wrong, steps_between):
+    site, _, mailer = shop(replicas)
+    write(site, NAME, wrong=wrong == NAME)
+    for _ in range(steps_between):
+        site.step()
+    write(site, OTHER, wrong=wrong == OTHER)
+    finish(site)
+    assert not site.is_on_trial(NAME) and not site.is_on_trial(OTHER)
+    assert [name for name in (NAME, OTHER) if site.is_undone(name)] == [wrong]
+    assert not had_value(mailer, wrong)
+
+
+def test_secrets_that_are_written_together_share_their_held_pod():
+    site, web, _ = shop()
+    write(site, NAME, wrong=False)
+    write(site, OTHER, wrong=False)
+    site.until(lambda: had_value(web))
+    assert web.created[-1].started == {NAME: NEW, OTHER: NEW}
+
+
+def test_a_pause_that_waits_for_another_names_its_secret():
+    site, _, _ = shop(1)
+    write(site, NAME, wrong=False, pause=True)
+    site.run(60)
+    write(site, OTHER, wrong=False, pause=True)
+    site.run(30)
+    (waiting,) = site.drivers[site.leader].waiting(site.store.get(OTHER))
+    assert waiting.description.endswith(f"which must end first ({NAME})")
+    site.do(commands.Undo, name=NAME)
+    site.until(lambda: had_value(site.apps[0], OTHER))

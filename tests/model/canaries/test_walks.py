@@ -1,0 +1,12 @@
+"""A short run of the random walks. `python -m tests.model.canaries --seeds 1 --first SEED` shows one step by step."""
+
+from __future__ import annotations
+
+import pytest
+
+from .walk import Walk
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_nothing_gets_past_the_hold(seed):
+    Walk(seed).run()
