@@ -24,6 +24,8 @@ INTERRUPTED: Final = 130
 """The user pressed Ctrl-C or Ctrl-D. If a change had already been sent, the message says so."""
 UNAVAILABLE: Final = 3
 """No node could serve the request (no quorum, unavailable, no connection). Retrying later may help."""
+CREDENTIALS_REFUSED: Final = "credentials_refused"
+"""The subcode for a user's credentials that cannot be obtained, or that the API server does not accept."""
 _SUBCODES_BY_PREFIX: Final = {
     **dict.fromkeys(_sentences.OLD_LEVEL_TOO_LOW, LEVEL_TOO_LOW),
     _sentences.UNKNOWN_QUERY: UNKNOWN_QUERY,

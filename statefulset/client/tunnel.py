@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 from node.model import kube_paths
 from statefulset.client.connection import ClusterOptions, Connection
-from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError, usage
+from statefulset.client.errors import CREDENTIALS_REFUSED, REFUSED, UNAVAILABLE, ClientError, usage
 from statefulset.client.together import BackgroundCall
 from statefulset.installation import ADMIN_AUDIENCE, ADMIN_PORT, IDENTITY, NAMESPACE, NODE_SELECTOR
 from statefulset.kube import pod_status, signing_request
@@ -89,7 +89,7 @@ class ClusterTunnel:
                 f"the API server does not accept the token of user {self.user.user}, and no other token could be "
                 "created"
             )
-            with as_client_errors(message, _PROXY_HINT):
+            with as_client_errors(message, _PROXY_HINT, CREDENTIALS_REFUSED):
                 return self.user.certified_token(proxied=True)
         if not self._account:
             with as_client_errors(f"user {self.user.user} cannot authenticate to the store", _CERTIFICATE_HINT):
@@ -128,16 +128,18 @@ class ClusterTunnel:
 
 
 @contextmanager
-def as_client_errors(what: str, hint: str) -> Iterator[None]:
-    """Convert errors of the API server to ClientError: unavailable, or refused with `hint`."""
+def as_client_errors(what: str, hint: str, subcode: str = "") -> Iterator[None]:
+    """Convert errors of the API server to ClientError: unavailable, or refused with `hint` and `subcode`."""
     try:
         yield
     except UnavailableError as error:
         hint = "is the API server reachable? `kubectl get --raw /readyz` checks it"
         raise ClientError(f"{what}: {error}", code="unavailable", exit_code=UNAVAILABLE, hint=hint) from None
     except ForbiddenError as error:
-        hint = _SIGN_IN_HINT if isinstance(error, CredentialsError) else hint
-        raise ClientError(f"{what}: {error}", code="forbidden", exit_code=REFUSED, hint=hint) from None
+        if isinstance(error, CredentialsError):
+            hint = _SIGN_IN_HINT
+            subcode = CREDENTIALS_REFUSED
+        raise ClientError(f"{what}: {error}", code="forbidden", exit_code=REFUSED, hint=hint, subcode=subcode) from None
 
 
 def open_kubeconfig(path: str, cluster: ClusterOptions) -> KubeconfigUser:

@@ -82,7 +82,7 @@ def move(names: tuple[str, ...], back: bool, file: Path, stated: tuple[str, ...]
             return
 
         has_moved = bool(cluster.moved_secrets(release))
-        is_imported = any(secret.stored for secret in secrets)
+        is_imported = any(secret.stored and not secret.stored.deleted for secret in secrets)
         own_file = _own_file.choose(requested_file, release, has_moved=has_moved, is_imported=is_imported)
         other_file = None
         if own_file is not requested_file:

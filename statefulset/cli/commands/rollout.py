@@ -30,9 +30,9 @@ from statefulset import output, signals
 from statefulset.cli import answers, effects, options, parsing, spellings
 from statefulset.cli.advice import cluster_notes
 from statefulset.cli.rollouts import _status
-from statefulset.cli.rollouts.patience import Patience
+from statefulset.cli.rollouts.patience import DELIVERY_SECONDS, Patience
 from statefulset.client import canaries
-from statefulset.client.errors import INTERRUPTED, REFUSED, UNAVAILABLE, ClientError, usage
+from statefulset.client.errors import CREDENTIALS_REFUSED, INTERRUPTED, REFUSED, UNAVAILABLE, ClientError, usage
 
 if TYPE_CHECKING:
     from node.model.answers_changes import Written
@@ -115,6 +115,32 @@ def watch(
         time.sleep(min(interval, seconds_left))
 
 
+def _watch_to_the_end(
+    client: Client, name: str, deadline: float, follows_canary: bool, story: CanaryStory, reverted: Canary | None
+) -> Rollout:
+    """Like `watch`, but go on until a requested rotation has made its value current. Raises ClientError."""
+    from statefulset.cli.rollouts import _rotation
+
+    delivered_version = 0
+    last_printed = ""
+    while True:
+        progress = watch(client, name, deadline, follows_canary=follows_canary, story=story, reverted=reverted)
+        if not progress.complete:
+            return progress
+        obstacle = _rotation.find_obstacle(client, name, progress.version)
+        if obstacle is None:
+            return progress
+        if follows_canary and progress.version != delivered_version:
+            deadline = max(deadline, time.monotonic() + DELIVERY_SECONDS)
+        delivered_version = progress.version
+        if time.monotonic() >= deadline:
+            raise obstacle
+        if obstacle.message != last_printed:
+            output.note(obstacle.message)
+            last_printed = obstacle.message
+        time.sleep(POLL_INTERVAL_SECONDS)
+
+
 def _without_undo(progress: Rollout, reverted: Canary | None) -> Rollout:
     if reverted and progress.canary and progress.undone and progress.canary.version == reverted.version:
         return dataclasses.replace(progress, canary=None)
@@ -178,6 +204,18 @@ def _explaining_interrupt(text: str) -> Iterator[None]:
         click.get_current_context().exit(INTERRUPTED)
 
 
+@contextlib.contextmanager
+def _without_verdict_on_credentials() -> Iterator[None]:
+    """Keep an expired credential from giving exit code 1, which a pipeline takes for an undone value."""
+    try:
+        yield
+    except ClientError as error:
+        if error.is_token_refused or error.subcode == CREDENTIALS_REFUSED:
+            error.exit_code = UNAVAILABLE
+            error.hint = f"this says nothing about the value, so repeat the command with a new credential; {error.hint}"
+        raise
+
+
 @click.group(cls=parsing.Group)
 def rollout() -> None:
     """Follow a new version of a secret to the pods, and resume, promote or undo a canary."""
@@ -204,6 +242,7 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
 
     If a SafeSecret declares the secret, --wait first waits until its spec is stored, and fails if that is refused,
     unless the secret was written with `safe` since. It does not fail for an undone value that was then reverted there.
+    After `safe rotate` with an overlap, it waits until the new value is current.
 
     \b
     Exit codes:
@@ -213,27 +252,29 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
       1  No pod gets the version: it has expired or is deleted, its canary
          was undone, or the only pods that ask for it are not granted it.
       3  Not all pods have it yet, a workload asks for it and no pod has it,
-         it waits for its applier or for a restart, its canary is paused, or
-         the pods could not all be listed.
+         it waits for its applier or for a restart, its canary is paused,
+         the pods could not all be listed, or your credential has expired.
     """
     from statefulset.cli.rollouts import _declared
     from statefulset.cli.rollouts._canary_story import CanaryStory
     from statefulset.rollouts import gather_crashes
 
     story = CanaryStory()
-    with options.client(_REQUEST_SECONDS) as client:
+    with _without_verdict_on_credentials(), options.client(_REQUEST_SECONDS) as client:
         follows_canary = wait and ctx.get_parameter_source("timeout") is ParameterSource.DEFAULT
         deadline = time.monotonic() + timeout if wait else 0.0
         with _explaining_interrupt("Stopped watching. The rollout continues."):
-            reverted = None
             if wait:
                 _declared.wait_until_stored(client, name, deadline)
+                _declared.note_warnings(client, name)
                 reverted = _declared.reverted_canary(client, name)
-            elif obstacle := _declared.find_obstacle(client, name):
-                output.note(f"warning: {obstacle.message}")
-            if reverted:
-                output.note(f"note: the SafeSecret was reverted after {canaries.describe_canary(reverted)}")
-            progress = watch(client, name, deadline, follows_canary=follows_canary, story=story, reverted=reverted)
+                if reverted:
+                    output.note(f"note: the SafeSecret was reverted after {canaries.describe_canary(reverted)}")
+                progress = _watch_to_the_end(client, name, deadline, follows_canary, story, reverted)
+            else:
+                if obstacle := _declared.find_obstacle(client, name):
+                    output.note(f"warning: {obstacle.message}")
+                progress = watch(client, name, deadline, story=story)
         if not story.has_passed(progress):
             progress = dataclasses.replace(progress, unproved=())
         failures = gather_crashes.of_rollout(client, progress)
@@ -317,12 +358,13 @@ def resume(
     \b
     Exit codes with --check:
       0  The canary continues, or there was nothing to check, as for an
-         unchanged value or a first version.
+         unchanged value, a first version or a field that no --workload reads.
       1  The value was undone or replaced, or its canary has no pause.
       2  COMMAND could not start, or exited with 126 because it cannot tell.
          The canary stays paused.
-      3  No pod, or none of a --workload, is Ready with the value, or COMMAND
-         was interrupted or timed out. The canary stays paused.
+      3  No pod, or none of a --workload, is Ready with the value, COMMAND
+         was interrupted or timed out, or your credential has expired. The
+         canary stays paused.
     """
     from statefulset.cli.rollouts import _check, _check_command, _check_pods, _check_results, _declared
 
@@ -334,7 +376,11 @@ def resume(
         return
 
     _check_command.require_command(check)
-    with options.client(_REQUEST_SECONDS) as client, _check.printing_undo(as_json=as_json):
+    with (
+        _without_verdict_on_credentials(),
+        options.client(_REQUEST_SECONDS) as client,
+        _check.printing_undo(as_json=as_json),
+    ):
         deadline = time.monotonic() + timeout
         # A pipeline can get here before its SafeSecret is stored, and would then find nothing to check.
         with _explaining_interrupt("Stopped. Nothing was checked."):

@@ -77,6 +77,11 @@ class Release:
                 return each
         return None
 
+    def declares(self, name: str) -> bool:
+        """Return whether this deployment applies a SafeSecret of this full name."""
+        applied = (each for each in self.objects if each.kind == "SafeSecret" and not each.is_idle_hook)
+        return any(f"{each.namespace}/{each.name}" == name for each in applied)
+
     def secret_values(self, name: str) -> Mapping[str, bytes]:
         """Return what the chart writes to the Secret of this full name, which may be nothing."""
         secret = self.secret(name)

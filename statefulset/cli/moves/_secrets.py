@@ -89,8 +89,16 @@ class Copies:
         """The store's secret, without its values."""
         with Tolerating("not_found"):
             self.stored = answers.read_before_change(client, name)
+
+    def require_not_deleted(self) -> None:
         if self.stored and self.stored.deleted:
-            raise conflict(f"{name} is deleted in the store", f"run `safe undelete {name}`, or purge it")
+            raise conflict(f"{self.name} is deleted in the store", f"run `safe undelete {self.name}`, or purge it")
+
+    def is_left_to_chart(self, release: Release, *, has_moved: bool) -> bool:
+        """Return whether the chart's SafeSecret will create the secret, as in a reinstall or a new environment."""
+        is_in_store = self.stored is not None and not self.stored.deleted
+        pods_use_kubernetes = bool(self.live) and not has_moved
+        return release.declares(self.name) and not is_in_store and not pods_use_kubernetes
 
     def _declared(self) -> requests.Declared:
         """Return the Kubernetes Secret as `safe apply` would import it."""
@@ -104,6 +112,7 @@ class Copies:
 
     def check_import(self, *, has_moved: bool) -> None:
         """Raise unless the pods will get the values that they have now."""
+        self.require_not_deleted()
         if has_moved and self.stored is None:
             hint = "restore a backup; the Secret may be stale"
             raise conflict(f"{self.name} has moved, but the store lacks it", hint)

@@ -52,8 +52,7 @@ class Move:
     def forward(self, stated: Mapping[str, Entrypoint], other_file: OtherFile | None = None) -> None:
         """Prepare the move to the store, and say what is left to do."""
         release = self._render_release()
-        for secret in self.secrets:
-            secret.check_import(has_moved=self._any_release_has_moved(secret.name, release))
+        to_import = self._check_imports(release)
         images = Images(lambda: self.cluster.architectures(self.names))
         plan = self._plan_forward(release, images, stated)
         self._check_admission(plan.result, images)
@@ -61,7 +60,7 @@ class Move:
         is_repeated = is_deployed or self.file.is_up_to_date(nested(plan.blocks))
 
         # Nothing was written up to here.
-        for secret in self.secrets:
+        for secret in to_import:
             secret.import_and_grant(_accounts_that_need(secret.name, plan.result))
         self._keep_dropped_secrets(plan.result)
         self._write_values_file(plan)
@@ -81,6 +80,8 @@ class Move:
 
     def back(self) -> None:
         """Prepare the move back to Kubernetes, and say how to deploy it."""
+        for secret in self.secrets:
+            secret.require_not_deleted()
         release = self._render_release()
         for name in self.names:
             if not self._release_has_moved(name, release):
@@ -109,6 +110,18 @@ class Move:
                 hint = f"they use {output.few(sorted(referenced), 10) or 'no Secret'}"
                 raise usage(f"no pod of the release takes a variable or a file from the Secret {name}", hint)
         return release
+
+    def _check_imports(self, release: Release) -> list[Copies]:
+        """Return the secrets that this command imports and grants, and raise if it cannot."""
+        checked = []
+        for secret in self.secrets:
+            has_moved = self._any_release_has_moved(secret.name, release)
+            if secret.is_left_to_chart(release, has_moved=has_moved):
+                output.note(f"note: {secret.name} is not in the store yet; the chart's SafeSecret creates it")
+                continue
+            secret.check_import(has_moved=has_moved)
+            checked.append(secret)
+        return checked
 
     def _release_has_moved(self, name: str, release: Release) -> bool:
         """Its live workloads decide, because the values file may not be deployed yet. Without any, the file does."""

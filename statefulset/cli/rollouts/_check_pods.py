@@ -8,7 +8,8 @@ from typing import Final
 
 from msgspec import UNSET
 
-from node.model.answers import Pause
+from node.model import routes
+from node.model.answers import HIDDEN, Pause
 from node.model.evidence import proof_of, reported_facts
 from statefulset import output
 from statefulset.cli.rollouts import _status
@@ -21,11 +22,13 @@ from statefulset.client import canaries
 from statefulset.client.errors import UNAVAILABLE, ClientError, conflict
 from statefulset.client.http import Client
 from statefulset.client.merge import Rollout, full_name
-from statefulset.rollouts import rollouts
+from statefulset.rollouts import evidence, rollouts
 
 _POLL_SECONDS: Final = 0.5
 _CONFIRMATION_SECONDS: Final = 40.0
 """How long after a check the store may take to list the pods again. In a long pause, it does so every 30 s."""
+_NEW_PODS_SECONDS: Final = 15.0
+"""How long a release that was deployed just before this command gets to create a pod that reads the change."""
 
 
 class PodChecks:
@@ -38,6 +41,7 @@ class PodChecks:
         self._deadline = deadline
         self._results = Results(workloads)
         self._patience = Patience(time.monotonic() + STALLED_SECONDS)
+        self._began = time.monotonic()
         self._confirmed_by = 0.0
         """A check that has ended in time gets its verdict until then, even after the deadline."""
 
@@ -56,6 +60,8 @@ class PodChecks:
                 self._require_workloads(progress.pause)
                 last_paused = progress
                 step = self._results.next_step(progress, asked_at)
+                if isinstance(step, NoPod):
+                    step = self._decide_without_pod(client, progress, progress.pause, asked_at)
             if isinstance(step, Passed | FailedCheck):
                 return step
             if isinstance(step, Target):
@@ -65,6 +71,22 @@ class PodChecks:
                 raise self._no_verdict(progress)
             last_printed = _status.print_progress(progress, story, last_printed, time.monotonic())
             time.sleep(_POLL_SECONDS)
+
+    def _decide_without_pod(
+        self, client: Client, progress: Rollout, pause: Pause, asked_at: float
+    ) -> Passed | NoPod | None:
+        """Let a change pass that the workloads to be checked do not read, such as a worker's key or a removed one."""
+        if pause.age_ms is None:
+            return NoPod()
+        verdict = self._results.verdict_without(pause, _unaffected_workloads(client, progress, pause))
+        if verdict is None:
+            return NoPod()
+        listed_at = asked_at - pause.age_ms / 1000
+        if listed_at < self._began + _NEW_PODS_SECONDS:
+            return None
+        subject = ", ".join(self._results.missing(pause)) or "any workload"
+        output.note(f"no pod of {subject} reads what version {progress.version} changes, so none was checked")
+        return verdict
 
     def _require_workloads(self, pause: Pause) -> None:
         if self._workloads and pause.workloads is UNSET:
@@ -117,6 +139,21 @@ class PodChecks:
         if progress.waiting:
             message += f"; waiting: {canaries.describe_workloads(progress.waiting)}"
         return _stays_paused(message, f"check again once a pod that you may see has it; {decision}")
+
+
+def _unaffected_workloads(client: Client, progress: Rollout, pause: Pause) -> set[str]:
+    """Return the workloads that run with the secret and read nothing that has changed, as namespace/Kind/name."""
+    consumers = evidence.ask_consumers(client, progress.name)
+    newest = client.get(routes.HISTORY, progress.name).data.versions[0]
+    if consumers.error or newest.version != progress.version or not newest.changes:
+        return set()
+    staying = [each for each in consumers.consumers if not each.leaving]
+    # A pause does not list a pod that only loses a field, as when the field's name was mistyped.
+    if any(set(each.named_fields) & set(newest.changes.removed) for each in staying):
+        return set()
+    visible = [each for each in staying if each.pod and each.namespace != HIDDEN]
+    workloads = {f"{each.namespace}/{each.kind}/{each.workload}" for each in visible}
+    return workloads - {each.workload for each in pause.workloads or ()}
 
 
 def _stays_paused(message: str, hint: str) -> ClientError:

@@ -7,7 +7,7 @@ deletion has removed meanwhile says nothing about the value, so its successor is
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -149,6 +149,22 @@ class Results:
             return NoPod() if is_final else None
         if not self._wanted and not pause.complete:
             return None
+        return Passed(self._unchecked(pause))
+
+    def verdict_without(self, pause: Pause, unaffected: Collection[str]) -> Passed | None:
+        """Return the verdict that replaces NoPod if only workloads that do not read the change lack a pod.
+
+        `unaffected` has the workloads that use the secret, and that the pause does not concern. A mistyped --workload
+        names none of them.
+        """
+        concerned = [each.workload for each in pause.workloads or ()]
+        missing = self.missing(pause)
+        if not unaffected or (concerned and not missing):
+            return None
+        for option in missing:
+            is_concerned = any(_is_named(workload, option) for workload in concerned)
+            if is_concerned or not any(_is_named(workload, option) for workload in unaffected):
+                return None
         return Passed(self._unchecked(pause))
 
     def _has_lost_pod(self, present: Sequence[Target]) -> bool:

@@ -13,7 +13,7 @@ from node.model.answers import Canary, History
 from statefulset import output
 from statefulset.client.errors import REFUSED, UNAVAILABLE, ClientError
 from statefulset.client.http import Client
-from statefulset.controller.safesecrets import reconcile
+from statefulset.controller.safesecrets import _ownership, reconcile
 from statefulset.controller.safesecrets.reconcile import Resource
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 
@@ -65,15 +65,9 @@ def find_obstacle(client: Client, name: str) -> ClientError | None:
 def reverted_canary(client: Client, name: str) -> Canary | None:
     """Return the undone canary if the SafeSecret has since been changed to declare the values that the undo restored.
 
-    Such a revert writes no version, so the store goes on reporting the undo, for which every later pipeline would fail.
+    The store goes on reporting the undo of a `safe put`, and before 0.11.0 any undo. Every later pipeline would fail.
     """
-    tunnel = client.connection.tunnel
-    if tunnel is None:
-        return None
-    try:
-        resource = tunnel.user.session.get(kube_paths.SAFE_SECRETS.one(*name.split("/")))
-    except (ForbiddenError, UnavailableError):
-        return None
+    resource = _read_if_possible(client, name)
     if resource is None or reconcile.current_condition(resource).get("status") not in ("True", "Unknown"):
         return None
     history = _read_history(client, name)
@@ -86,6 +80,25 @@ def reverted_canary(client: Client, name: str) -> Canary | None:
     # Otherwise, the undo is that of a `safe put`. Kubernetes records whole seconds.
     was_applied_since = _applied_ms(resource) // 1000 >= canary.since_ms // 1000
     return canary if declares_newest and was_applied_since else None
+
+
+def note_warnings(client: Client, name: str) -> None:
+    """Print how the next deployment could lose the secret or its value. Nobody reads the Events of a green pipeline."""
+    resource = _read_if_possible(client, name)
+    if resource is None:
+        return
+    for warning in _ownership.warnings(resource).values():
+        output.note(f"warning: SafeSecret {name}: {warning}")
+
+
+def _read_if_possible(client: Client, name: str) -> Resource | None:
+    tunnel = client.connection.tunnel
+    if tunnel is None:
+        return None
+    try:
+        return tunnel.user.session.get(kube_paths.SAFE_SECRETS.one(*name.split("/")))
+    except (ForbiddenError, UnavailableError):
+        return None
 
 
 def _read_history(client: Client, name: str) -> History | None:

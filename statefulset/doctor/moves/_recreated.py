@@ -1,16 +1,41 @@
-"""Finds the SafeSecrets that a tool will delete and recreate, and that would take their secret with them. Pure."""
+"""Finds the SafeSecrets that a tool will delete or skip, so that pods lose their secret or get another value. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from statefulset.controller.safesecrets import _ownership
+from node.model.answers import Secret
+from statefulset.controller.safesecrets import _hooks, _ownership
 from statefulset.doctor.finding import Finding
 from statefulset.doctor.moves._causes import about
+from statefulset.doctor.moves.objects import Object
 from statefulset.doctor.moves.scene import Scene
 
 
 def safe_secrets(scene: Scene) -> Iterator[Finding]:
+    yield from _recreated(scene)
+    for source in scene.manifests:
+        if source.kind != "SafeSecret":
+            continue
+        for mistake, remedy in _hooks.mistakes(source.body):
+            yield about(source, "secrets", "warn", f"{source.at('metadata')}: {mistake}", remedy, cause=mistake)
+        if _takes_over(scene, source):
+            what = f"{source.at('spec')}: {_ownership.describe_takeover()}"
+            remedy = "set `deletionPolicy: Retain` in its manifest"
+            yield about(source, "secrets", "warn", what, remedy, cause="a SafeSecret takes a secret over")
+
+
+def _takes_over(scene: Scene, source: Object) -> bool:
+    """Return whether the manifest adds a SafeSecret that can delete an existing secret, and has no other warning."""
+    if _ownership.is_retained(source.body) or _ownership.recreated_as(source.annotations):
+        return False
+    if source.key in scene.live_objects or scene.why_unread("SafeSecret", source.namespace):
+        return False
+    stored = scene.secret(f"{source.namespace}/{source.name}")
+    return isinstance(stored, Secret) and not stored.deleted
+
+
+def _recreated(scene: Scene) -> Iterator[Finding]:
     """Warn of each. The live object's policy counts too, because that object is the first to be deleted."""
     for source in scene.manifests or scene.live:
         if source.kind != "SafeSecret" or not (cause := _ownership.recreated_as(source.annotations)):

@@ -6,7 +6,8 @@ provider: {host: "", port: 0}
 # The directory of the host in which each process reports its key.
 starts: ""
 
-# The pods read the field `value` of the Secret `payments`. The chart creates that from apiKey, unless existingSecret is set.
+# The pods read this field of the Secret `payments`. The chart creates that from apiKey, unless existingSecret is set.
+field: value
 apiKey: ""
 existingSecret: ""
 # The spec of a SafeSecret of the same name.
@@ -29,6 +30,9 @@ web:
   checkWithoutHold: ""
 worker:
   replicas: 2
+migration:
+  # It then has its own service account, and the key must exist before the chart's ordinary objects.
+  preInstall: false
 report:
   # Tests start this Job when they need it, because a pod a minute in every shop would take too much CPU time.
   schedule: "0 3 29 2 *"

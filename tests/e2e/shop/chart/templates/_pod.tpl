@@ -2,7 +2,7 @@
 {{ .Values.existingSecret | default "payments" }}
 {{- end }}
 
-{{/* A pod template. Takes Values, the workload's name, and its mode: web, or an argument of jobs.c. */}}
+{{/* A pod template. Takes Values, the workload's name, its mode (web, or an argument of jobs.c), and optionally its account. */}}
 {{- define "shop.pod" -}}
 {{- $annotations := deepCopy .Values.podAnnotations }}
 {{- if and (eq .mode "web") .Values.web.checkWithoutHold }}
@@ -14,14 +14,14 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  serviceAccountName: shop
+  serviceAccountName: {{ .account | default "shop" }}
   {{- if eq .mode "once" }}
   restartPolicy: Never
   {{- end }}
   containers:
     - name: app
       env:
-        - {name: API_KEY, valueFrom: {secretKeyRef: {name: {{ include "shop.secret" . }}, key: value}}}
+        - {name: API_KEY, valueFrom: {secretKeyRef: {name: {{ include "shop.secret" . }}, key: {{ .Values.field }} }}}
         - {name: PROVIDER_HOST, value: {{ quote .Values.provider.host }}}
         - {name: PROVIDER_PORT, value: {{ quote .Values.provider.port }}}
         - {name: WARM_UP_SECONDS, value: {{ quote .Values.web.warmUpSeconds }}}
