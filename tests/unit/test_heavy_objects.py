@@ -94,6 +94,7 @@ def budget():
 )
 def test_little_is_kept_of_a_heavy_object(build, keep, traced_bytes):
     text = json.dumps(build())
+    keep(json.loads(text))  # the first call fills caches, which no object is to blame for
     tracemalloc.start()
     kept = keep(json.loads(text))
     assert kept and traced_bytes() < MAX_BYTES_EACH
