@@ -96,8 +96,7 @@ class RestoreCommands:
         if saved.settled is not None:
             released, trial, settled, settled_notes = self._build_settled(origin, step, saved, existing)
             notes += _describe_applier(step, existing) + settled_notes
-            if existing is not None and existing.attributes.always_canary and not step.after.attributes.always_canary:
-                notes += (f"it no longer requires a canary; to set that again: safe patch {step.name} --always-canary",)
+            notes += _describe_lost_mark(step.name, existing, step.after.attributes)
         if saved.trial is not None and (self._store.level >= Level.MARKS or not settled):
             trial += (self._build_held_back_put(origin, saved.trial, () if settled else step.after.grants),)
         if keeps := self._way_back(existing, settled):
@@ -329,6 +328,12 @@ def _describe_declared(
     if had.fields != content.fields:
         notes.append("its newest values wait for the applier, and then go to all pods without a canary")
     return tuple(notes)
+
+
+def _describe_lost_mark(name: str, existing: Record | None, restored: Attributes) -> tuple[str, ...]:
+    if existing is not None and existing.attributes.always_canary and not restored.always_canary:
+        return (f"it no longer requires a canary; to set that again: safe patch {name} --always-canary",)
+    return ()
 
 
 def _describe_applier(step: RestoreStep, existing: Record | None) -> tuple[str, ...]:

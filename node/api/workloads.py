@@ -112,6 +112,8 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
     )
     standings = [pod_filter.pod(call.name, pod) for pod in standings]
     lost = {node: (since, [pod_filter.pod(call.name, pod) for pod in pods]) for node, (since, pods) in lost.items()}
+    # A pod `counts` if the rollout waits for it. It is up to date if it has no `reason`.
+    counted = [pod for pod in standings if pod.counts]
     return Rollout(
         name=call.name,
         version=record.version,
@@ -119,9 +121,8 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
         node=api.services.settings.name,
         stale=raft.stale,
         members=(*raft.voters, *raft.learners),
-        # A pod `counts` if the rollout waits for it. It is up to date if it has no `reason`.
-        current=sum(1 for pod in standings if pod.counts and not pod.reason),
-        total=sum(1 for pod in standings if pod.counts),
+        current=sum(not pod.reason for pod in counted),
+        total=len(counted),
         canary=pod_filter.canary(record),
         applying=views.applying(record, api.services.clock.wall_ms()),
         untried=record.mark == UNTRIED,

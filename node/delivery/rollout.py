@@ -27,7 +27,7 @@ from node.delivery.hub import Hub
 from node.delivery.orphans import Orphans
 from node.delivery.receipts import Receipt, why_left_out
 from node.model.answers import Standing
-from node.store.canary import admission_index
+from node.store.canary import Canary, admission_index
 from node.store.records import Record
 from sidecar.wire import _sentences, reasons
 from sidecar.wire import messages as m
@@ -209,11 +209,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
     due = policy.version_for(newest, *receipt.key, pinned, wall_ms, on_trial)
     reason, detail = _obstacle(due, newest, receipt, wall_ms) or _progress(due, receipt, stale, applied, newest.version)
     admitting_canary = newest.trying if due is newest and not is_applier else None
-    in_canary_since = (
-        0
-        if admitting_canary is None
-        else admission_index(due.name, admitting_canary, f"{receipt.namespace}/{receipt.pod}")
-    )
+    in_canary_since = _admitted_at(due.name, admitting_canary, receipt)
     waited_for = reason not in reasons.NOT_WAITED_FOR
     is_healthy = None
     problem = ""
@@ -264,6 +260,13 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         held_version=report.held_for.get(newest.name, 0),
         verified=report.verified.get(newest.name) == newest.version,
     )
+
+
+def _admitted_at(secret: str, canary: Canary | None, receipt: Receipt) -> int:
+    """Return the log index at which a wave has admitted the pod, or 0."""
+    if canary is None:
+        return 0
+    return admission_index(secret, canary, f"{receipt.namespace}/{receipt.pod}")
 
 
 def _waits_for_room(record: Record, problem: str) -> bool:

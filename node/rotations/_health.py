@@ -11,8 +11,7 @@ from node.model._pod import Container, ContainerStatus, Pod, Status, Terminated
 from node.model._timestamps import milliseconds
 from node.model.evidence import MAX_OBSERVATION_SECONDS
 from node.rotations import _probes
-from sidecar.notify.schedule import RECHECK_SECONDS
-from sidecar.settings.notify_rule import VerifyRule, parse_verify
+from sidecar.settings.notify_rule import RECHECK_SECONDS, VerifyRule, parse_verify
 
 CRASH_LOOP_MS: Final = 600_000
 """A container that has run for this long is in no crash loop. The kubelet then resets its back-off."""
@@ -20,6 +19,8 @@ CRASH_JITTER_MS: Final = 10_000
 """How much longer than its last run a container in a crash loop may last."""
 _STOPPED_EXIT_CODES: Final = (0, 137, 143)
 """How a container ends that the kubelet stops: gracefully, by SIGKILL, or by SIGTERM."""
+_GATED: Final = "ReadinessGatesNotReady"
+"""The kubelet gives this reason only once all containers are ready."""
 _PLAIN_EXITS: Final = ("Completed", "Error")
 """The kubelet's reasons for an exit whose cause it does not name, as it does with OOMKilled."""
 
@@ -106,9 +107,9 @@ def of(pod: Pod, probes: _probes.ProbeTimes) -> Health | None:
     readiness = status.condition("Ready")
     # A readiness gate is an extra condition that a pod declares. While one is false, the containers do not count as
     # ready.
-    is_gated = readiness.reason == "ReadinessGatesNotReady"
+    is_gated = readiness.reason == _GATED
     holding = [each for each in pod.spec.lasting_containers if each.has_hold]
-    rules = [rule for rule in map(_verify_rule, holding) if rule is not None]
+    rules = list(filter(None, map(_verify_rule, holding)))
     passes_own_probes = bool(main_states) and all(each.ready for each in states)
     containers_ready = passes_own_probes and not is_gated and not pod.is_held
     ready = containers_ready and readiness.is_true
@@ -138,10 +139,10 @@ def of(pod: Pod, probes: _probes.ProbeTimes) -> Health | None:
         is_sidecar_down=pod.is_sidecar_down,
         has_hold=bool(holding),
         is_held=pod.is_held,
-        hold_seconds=max((rule.delay + rule.within + rule.timeout for rule in rules), default=0.0),
+        hold_seconds=max(map(_hold_seconds, rules), default=0.0),
         passes_own_probes=passes_own_probes,
         check_seconds=max(map(_check_seconds, rules), default=0.0),
-        closed_gate=_closed_gate(pod) if is_gated else "",
+        closed_gate=_closed_gate(pod),
     )
 
 
@@ -251,12 +252,18 @@ def _verify_rule(sidecar: Container) -> VerifyRule | None:
         return None  # the sidecar refuses it too, and never starts
 
 
+def _hold_seconds(rule: VerifyRule) -> float:
+    return rule.delay + rule.within + rule.timeout
+
+
 def _check_seconds(rule: VerifyRule) -> float:
     """Return `within`, or the time for one whole further check if that is longer."""
     return max(rule.within, RECHECK_SECONDS + rule.timeout)
 
 
 def _closed_gate(pod: Pod) -> str:
+    if pod.status.condition("Ready").reason != _GATED:
+        return ""
     gates = (gate.condition_type for gate in pod.spec.readiness_gates)
     closed = (gate for gate in gates if not pod.status.condition(gate).is_true)
     return weight.shortened(next(closed, ""))

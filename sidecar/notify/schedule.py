@@ -13,6 +13,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
+from sidecar.settings import notify_rule
 from sidecar.settings.notify_rule import RESTART, NotifyRule, VerifyRule
 from sidecar.wire import _sentences
 from sidecar.wire import messages as m
@@ -110,8 +111,7 @@ class NotificationSchedule:
 FIRST_PAUSE_SECONDS: Final = 1.0
 MAX_PAUSE_SECONDS: Final = 10.0
 """The pause between health checks doubles up to this."""
-RECHECK_SECONDS: Final = 5.0
-"""Interval between the probes of an unhealthy application. Rotations wait for it, but each probe starts a process."""
+RECHECK_SECONDS: Final = notify_rule.RECHECK_SECONDS
 
 
 class VerificationSchedule:

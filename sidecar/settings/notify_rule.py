@@ -167,6 +167,8 @@ _VERIFY_RANGES_SECONDS: Final[Mapping[str, tuple[float, float]]] = {
     "timeout": (0.1, 60.0),
 }
 """The lowest and highest value of each SAFE_VERIFY option."""
+RECHECK_SECONDS: Final = 5.0
+"""Interval between the probes of an unhealthy application. Rotations wait for it, but each probe starts a process."""
 HOLD_TIMEOUT_SECONDS: Final = 15.0
 """The default `timeout` in a pod that holds. Its check calls a provider, and no request waits for the answer."""
 

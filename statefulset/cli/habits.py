@@ -156,14 +156,8 @@ def _translate_options(
             words.append(_output_argument(output_format, options, args))
             if is_output_option:
                 remaining.pop(0)
-        elif (
-            word == "--generate"
-            and word in value_options
-            and (not remaining or _is_option_or_secret(next_word, has_namespace))
-        ):
-            words.append("--generate-default")
-        elif word == "--always-canary" and word in value_options and next_word.lower() not in SWITCH_WORDS:
-            words.append("--always-canary=yes")  # the next word may be the secret's name
+        elif word in value_options and (complete := _with_default_value(word, remaining, has_namespace)):
+            words.append(complete)
         # Copy the option's value with it, so that the value is not taken for a positional argument.
         elif word in value_options:
             words.append(word)
@@ -179,6 +173,16 @@ def _translate_options(
 def _options_with_values(options: Sequence[click.Option]) -> set[str]:
     """Return every spelling of the options that take a value."""
     return {spelling for option in options if not (option.is_flag or option.count) for spelling in option.opts}
+
+
+def _with_default_value(option: str, remaining: Sequence[str], has_namespace: bool) -> str:
+    """Return what stands for an option whose value is omitted, or "". The next word may be the secret's name."""
+    next_word = remaining[0] if remaining else ""
+    if option == "--generate" and (not remaining or _is_option_or_secret(next_word, has_namespace)):
+        return "--generate-default"
+    if option == "--always-canary" and next_word.lower() not in SWITCH_WORDS:
+        return "--always-canary=yes"
+    return ""
 
 
 def _dry_run_flag(word: str, options: Sequence[click.Option]) -> str:

@@ -51,8 +51,6 @@ def _chosen(rollout: Rollout, workloads: Sequence[WorkloadFacts]) -> str:
 def _facts(name: str, pods: Sequence[Consumer], reports: Mapping[str, Standing]) -> WorkloadFacts:
     names = (f"{pod.namespace}/{pod.pod}" for pod in pods)
     reported = [reports[each] for each in names if each in reports]
-    # The sidecars know more than the spec, such as that a template names only other secrets.
-    is_denied = bool(reported) and all(pod.outside_canary or pod.tries_at_startup is False for pod in reported)
     cannot_start = any(pod.cannot_start or pod.lacks_secret for pod in reported)
     restarted = [pod for pod in pods if is_restarted(pod)]
     not_held = {pod.not_held for pod in pods}
@@ -60,8 +58,8 @@ def _facts(name: str, pods: Sequence[Consumer], reports: Mapping[str, Standing])
     holds = all(pod.holds and not pod.unnamed for pod in pods) and NotHeld.LEVEL not in not_held
     return WorkloadFacts(
         name=name,
-        is_restarted=bool(restarted) and not is_denied,
-        reloads=any(pod.pod and not pod.pinned and pod.kind not in JOB_KINDS for pod in pods),
+        is_restarted=bool(restarted) and _may_try_at_startup(reported),
+        reloads=any(map(_reloads, pods)),
         is_unhealthy=cannot_start or NotHeld.UNHEALTHY in not_held,
         holds=holds,
         check=combined(check_of(pod) for pod in reported if pod.holds),
@@ -69,3 +67,12 @@ def _facts(name: str, pods: Sequence[Consumer], reports: Mapping[str, Standing])
         keeps_old_pod=holds and NotHeld.NO_OLD_POD not in not_held and not pods[0].no_first_pod,
         obstacle=max((pod.no_first_pod for pod in restarted), default=""),
     )
+
+
+def _may_try_at_startup(reported: Sequence[Standing]) -> bool:
+    """The sidecars know more than the spec, such as that a template names only other secrets."""
+    return not reported or any(pod.tries_at_startup is not False and not pod.outside_canary for pod in reported)
+
+
+def _reloads(pod: Consumer) -> bool:
+    return bool(pod.pod) and not pod.pinned and pod.kind not in JOB_KINDS

@@ -21,6 +21,7 @@ RUNS = {  # Each worker starts with two entries, so each of the longest is follo
     "tests.process.chaos.rotation": "--seed 1 --pods 4 --rotations 1 --only kill_leader",
     "tests.model.simulation.mutation": "--only erase_without_closing_the_segment",
     "tests.process.soak": "--smoke --minutes 0.3",
+    "tests.model.canaries": "--seeds 2 --first 40",
 }
 
 
