@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 import time
+from datetime import datetime
 from http.server import BaseHTTPRequestHandler
 from urllib.parse import parse_qsl, urlsplit
 
@@ -17,9 +19,10 @@ from statefulset.dev.issuer import ALGORITHM, SigningKey
 
 from .control_plane import Store, control_plane
 from .kubelet import as_pod, tls_server
-from .programs import HOST, blocks, need, shell, until
+from .programs import HOST, ROOT, blocks, need, shell, until
 
 CONFIG, RBAC, GITHUB_TOKEN, WRITE = blocks("git.md", "Write from CI")
+GITLAB_USER = re.search(r"`(user: \{token: .*?)`", (ROOT / "docs/git.md").read_text("utf-8"))[1]
 KEY = SigningKey()
 CLAIMS = {
     "github": {
@@ -74,11 +77,13 @@ class Ci:
         plane = self.store.plane
         env = {"KUBE_SERVER": plane.url, "KUBE_CA": base64.b64encode(plane.ca_file.read_bytes()).decode()}
         if provider == "github" and not claims:
-            script = GITHUB_TOKEN + script
+            (plane.folder / "ci-token").write_text(GITHUB_TOKEN)
+            (plane.folder / "ci-token").chmod(0o755)
             env["ACTIONS_ID_TOKEN_REQUEST_URL"] = f"{self.url}/github/token?api-version=2.0"
             env["ACTIONS_ID_TOKEN_REQUEST_TOKEN"] = "of-the-job"
             env["CURL_CA_BUNDLE"] = str(plane.folder / "providers.crt")
         else:
+            script = re.sub(r"user: \{exec: .*", GITLAB_USER, script)
             env["ID_TOKEN"] = id_token(f"{self.url}/{provider}", **claims)
         return shell(script, plane.folder, check=False, DB_PASSWORD=value, **env)
 
@@ -165,3 +170,16 @@ def test_other_jobs_cannot_write(ci, provider, claims):
     done = ci.job(provider, "unwanted", **claims)
     assert done.returncode == 1 and "(forbidden)" in done.stderr, done.stderr
     assert ci.value() != "unwanted"
+
+
+def test_token_is_renewed_before_it_ends(ci):
+    credential = json.loads(ci.job("github", "", "./ci-token").stdout)["status"]
+    ends = jwt.decode(credential["token"], options={"verify_signature": False})["exp"]
+    assert time.time() < datetime.fromisoformat(credential["expirationTimestamp"]).timestamp() < ends
+
+
+@pytest.mark.parametrize("command", ["status shop/db --wait", "resume shop/db --check true"])
+def test_expired_token_does_not_look_like_an_undo(ci, command):
+    done = ci.job("gitlab", "", WRITE.replace(WRITE.splitlines()[-1], f"safe rollout {command}"), exp=1)
+    assert done.returncode == 3, done.stderr
+    assert "says nothing about the value" in done.stderr

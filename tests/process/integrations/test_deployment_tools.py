@@ -9,7 +9,7 @@ import re
 import pytest
 import yaml
 
-from statefulset.controller.safesecrets import _ownership
+from statefulset.controller.safesecrets import _hooks, _ownership
 
 from .deployments import HOOK, Team, running_site
 from .programs import ROOT, blocks, need, shell, until
@@ -123,6 +123,35 @@ def test_api_server_warns_of_the_objects_that_doctor_names(site, annotations, wa
     until(lambda: is_warned({}, HOOK), "the policy is in effect")
     assert is_warned({}) == bool(_ownership.recreated_as(annotations)) == warns
     assert not is_warned({"deletionPolicy": "Retain"})
+
+
+@pytest.mark.parametrize(
+    ("annotations", "count"),
+    [
+        ({}, 0),
+        (HOOK, 0),
+        ({"helm.sh/hook": "pre-install,pre-upgrade"}, 1),
+        ({"helm.sh/hook": "pre-install"}, 1),
+        ({"helm.sh/hook": "pre-upgrade", "helm.sh/hook-delete-policy": "before-hook-creation,hook-succeeded"}, 2),
+        ({"helm.sh/hook": "test", "helm.sh/hook-delete-policy": "hook-succeeded"}, 0),
+        ({"argocd.argoproj.io/hook": "PreSync", "argocd.argoproj.io/hook-delete-policy": "HookSucceeded"}, 1),
+    ],
+)
+def test_api_server_warns_of_a_hook_that_its_tool_skips_or_removes(site, annotations, count):
+    def manifest(annotations):
+        spec = {"sealed": {"key": "safe1.AAAA"}, "deletionPolicy": "Retain"}
+        metadata = {"name": "db", "annotations": annotations}
+        return {"apiVersion": "raftsafe.io/v1alpha1", "kind": "SafeSecret", "metadata": metadata, "spec": spec}
+
+    def warnings(annotations):
+        path = "/apis/raftsafe.io/v1alpha1/namespaces/default/safesecrets?dryRun=All"
+        response = site.plane.http.post(path, json=manifest(annotations))
+        assert response.is_success, response.text
+        return response.headers.get("Warning", "").count("the SafeSecret db ")
+
+    until(lambda: warnings({"helm.sh/hook": "pre-upgrade"}), "the policy is in effect")
+    assert warnings(annotations) == count
+    assert len(list(_hooks.mistakes(manifest(annotations)))) == count
 
 
 def test_doctor_names_a_hook_until_its_remedy_has_made_the_upgrade_safe(team):

@@ -16,13 +16,21 @@ pytestmark = pytest.mark.slow
 
 MOVED = {"raftsafe.io/inject": "true", "raftsafe.io/replace-secrets": "db"}
 FLUX = {"kustomize.toolkit.fluxcd.io/name": "apps"}
+DECLARED = """
+apiVersion: raftsafe.io/v1alpha1
+kind: SafeSecret
+metadata: {name: db}
+spec: {sealed: {password: safe1.AAAA}, grants: [default]}
+"""
 HELM = """
-import json, sys, yaml
+import json, pathlib, sys, yaml
 values = yaml.safe_load(sys.stdin) or {}
 container = {"name": "app", "image": "web", "command": ["/web"], "envFrom": [{"secretRef": {"name": "db"}}]}
 template = {"metadata": {"annotations": values.get("podAnnotations")}, "spec": {"containers": [container]}}
 web = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": {"template": template}}
 release = {"name": "web", "namespace": "shop", "info": {"status": "pending-upgrade"}, "manifest": json.dumps(web)}
+for extra in pathlib.Path(sys.argv[0]).parent.glob("*.template"):
+    release["manifest"] += "\\n---\\n" + extra.read_text()
 print(json.dumps(release | {"config": values, "chart": {"values": {"podAnnotations": {}}}}))
 """
 
@@ -153,3 +161,19 @@ def test_moving_back_only_warns_of_a_writer_that_may_have_stopped(move, api, saf
     assert "writes the Secret" in result.error
     # The write needs server-side apply, so tests/process checks it.
     assert ("nothing was written" in result.error) == is_refused
+
+
+@pytest.mark.parametrize("removal", ["delete", "purge"])
+@pytest.mark.parametrize("is_declared", [False, True])
+def test_missing_secret_is_left_to_a_safesecret_in_the_chart(move, api, safe, server, tmp_path, removal, is_declared):
+    assert move().code == 0
+    api.cluster.delete(("", "secrets", "shop", "db"))
+    if is_declared:
+        (tmp_path / "db.template").write_text(DECLARED)
+        assert "set `deletionPolicy: Retain`" in " ".join(move().text.split())
+    assert safe(removal, "shop/db", *(["--yes"] if removal == "purge" else [])).code == 0
+
+    result = move()
+    assert result.code == (0 if is_declared else 1), result.text + result.error
+    record = server.node.store.get("shop/db")
+    assert record is None or record.deleted

@@ -124,3 +124,21 @@ def test_pause_that_waits_for_a_person_is_not_said_to_wait_for_an_observation(co
     waiting = [CanaryWorkload(workload=WEB.workload, reason="observed")]
     rollout = dataclasses.replace(paused(WEB, complete=complete), waiting=waiting)
     assert ("is being observed" in summarize(rollout)) == (not complete)
+
+
+@pytest.mark.parametrize(
+    ("wanted", "concerned", "unaffected", "verdict"),
+    [
+        (["web"], [], [WEB], Passed(unchecked=())),
+        (["web"], [WORKER], [WEB], Passed(unchecked=(WORKER.workload,))),
+        ([], [], [WEB], Passed(unchecked=())),
+        (["wbe"], [WORKER], [WEB], None),
+        (["web"], [NO_WEB], [WORKER], None),
+        (["web", "worker"], [NO_WORKER], [WEB], None),
+        ([], [NO_WORKER], [WEB], None),
+        ([], [], [], None),
+    ],
+)
+def test_only_a_workload_that_does_not_read_the_change_needs_no_pod(wanted, concerned, unaffected, verdict):
+    workloads = {each.workload for each in unaffected}
+    assert Results(wanted).verdict_without(paused(*concerned).pause, workloads) == verdict

@@ -143,3 +143,33 @@ def test_undo_fails_a_pipeline_until_the_file_is_reverted(safe, api, command):
     apply("right")
     assert rollout(safe, command).code == 0
     assert "unchanged" in apply("right").text
+
+
+@pytest.mark.parametrize("policy", ["Delete", "Retain"])
+def test_pipeline_is_told_of_a_takeover(safe, api, policy):
+    safe("put", "shop/db", stdin=b"1")
+    resource = api.cluster.put(*KEY[:2], manifest("shop/db", {"value": "safe1.AAAA"}, (), KEPT, policy))
+    api.cluster.patch(KEY, {"status": reconcile.applied_status(resource, 1, NOW) | {"adoptedVersion": 1}}, "status")
+    done = rollout(safe, ("status", "--wait"))
+    assert done.code == 0
+    assert ("deletionPolicy: Retain" in done.error) == (policy == "Delete")
+
+
+@each_command
+def test_refused_credential_is_no_verdict(safe, api, command):
+    safe("put", "shop/db", stdin=b"1")
+    del api.tokens["good-token"]
+    done = rollout(safe, command)
+    assert done.code == 3
+    assert "says nothing about the value" in done.error
+
+
+def test_first_step_of_a_requested_rotation_is_no_success(safe):
+    safe("put", "shop/db", "--generate", "--rotate-every", "30d", "--overlap", "1h")
+    assert rollout(safe, ("status", "--wait")).code == 0
+    safe("rotate", "shop/db")
+    done = rollout(safe, ("status", "--wait"))
+    assert done.code == 3
+    assert "has not made its new value current" in done.error
+    safe("rotate", "shop/db", "--force")
+    assert rollout(safe, ("status", "--wait")).code == 0

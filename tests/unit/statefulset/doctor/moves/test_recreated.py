@@ -46,3 +46,24 @@ def test_remedy_covers_the_manifest_and_the_live_object(text, objects, remedies)
 def test_hook_has_not_passed_if_the_live_object_cannot_be_read():
     found = examine(declared(HOOK, "Retain"), unread={("SafeSecret", "shop"): "you may not read them"})
     assert [each.level for each in found if each.check == "secrets"] == ["skipped"]
+
+
+@pytest.mark.parametrize(
+    ("policy", "objects", "secrets", "warns"),
+    [
+        (None, [], None, True),
+        ("Retain", [], None, False),
+        (None, live({}, "Delete"), None, False),
+        (None, [], [], False),
+    ],
+    ids=["takeover", "retained", "already declared", "new secret"],
+)
+def test_safesecret_that_takes_a_secret_over_is_led_to_retain(policy, objects, secrets, warns):
+    assert (IN_GIT in problems(declared({}, policy), objects, secrets)) == warns
+
+
+@pytest.mark.parametrize(("events", "warns"), [("pre-upgrade", True), ("pre-upgrade,pre-rollback", False)])
+def test_hook_that_a_rollback_skips_is_named(events, warns):
+    spec = {"sealed": {"password": "safe1.AAAA"}, "deletionPolicy": "Retain"}
+    text = document("SafeSecret", "db", spec, namespace="shop", annotations={"helm.sh/hook": events})
+    assert ("pre-rollback" in problems(text)) == warns
