@@ -28,6 +28,7 @@ PATTERNS = {"key": "bytes:16"}
 SCHEDULE = {"generate": PATTERNS, "rotate_every": "30d"}
 OVERLAP = {**SCHEDULE, "overlap": "1h"}
 TRIED = {"rotate_canary": True}
+REQUIRED = {"always_canary": True}
 TRUNCATED = b"-----BEGIN CERTIFICATE-----\n"
 FAR_MS = 3650 * DAY_MS
 
@@ -45,6 +46,8 @@ class Done(NamedTuple):
     """The user has asked for an older version by its number or from a backup."""
     may_end_change: bool = False
     """It can leave nothing to try or to overlap, which cancels the change in progress."""
+    no_canary: bool = False
+    """The user has asked that all pods get its values at once."""
 
 
 COMMANDS: dict[str, Callable] = {}
@@ -81,7 +84,10 @@ def is_on_trial(answer: dict) -> bool:
 @command("put --canary --pause", canary=True, pause=True)
 @command("put --canary --generate", canary=True, settings=OVERLAP | TRIED)
 @command("put --canary --generate --not-before", canary=True, settings=OVERLAP | TRIED, starts_in=FAR_MS)
+@command("put --always-canary", settings=REQUIRED)
+@command("put --no-canary", settings={"no_canary": True})
 async def put(world, intent, settings=None, canary=False, pause=False, keep_window=False, starts_in=None, ends_in=None):
+    existed = world.record is not None
     fields = {"password": world.new_value()}
     window = (starts_in and world.now_ms + starts_in, ends_in and world.now_ms + ends_in)
     bounds = {key: at for key, at in zip(("not_before_ms", "expires_ms"), window, strict=True) if at}
@@ -89,11 +95,13 @@ async def put(world, intent, settings=None, canary=False, pause=False, keep_wind
         fields=fields, grants=(GRANT,), canary=canary, pause=pause, keep_window=keep_window, **bounds, **settings or {}
     )
     answer = await send(world, routes.PUT_SECRET, body)
+    intent = intent.but(always_canary=intent.always_canary or body.always_canary is True)
+    canary = canary or (existed and intent.always_canary and not body.no_canary)
     expected = Expected(fields, intent.kept_window if keep_window else window)
     untried = answer.get("untried", False)
     intent = intent.on_trial(expected, untried, pause=pause) if canary else intent.for_all_pods(expected)
     action = Action.PUT_CANARY if canary and not skips_canary(intent, answer) else Action.PUT
-    return Done(intent.but(granted=True), action, answer)
+    return Done(intent.but(granted=True), action, answer, no_canary=body.no_canary)
 
 
 @command("put the newest password again")
@@ -108,6 +116,7 @@ async def put_again(world, intent, canary=False, pause=False):
         raise NotApplicable
     body = requests.Put(fields=fields, grants=(GRANT,), canary=canary, pause=pause)
     answer = await send(world, routes.PUT_SECRET, body)
+    canary = canary or intent.always_canary
     intent, expected = intent.but(granted=True), Expected(fields, ALWAYS)
     if answer["version"] == record.version:  # its canary goes on
         return Done(intent.repeated(pause=pause), None, answer)
@@ -124,12 +133,18 @@ async def put_again(world, intent, canary=False, pause=False):
 @command("apply with a pause", settings=OVERLAP | TRIED, canary=True, pause=True)
 @command("apply the newest password with a pause", settings=OVERLAP | TRIED, canary=True, pause=True, repeat=True)
 @command("apply the settled password with canary", settings=OVERLAP | TRIED, canary=True, repeat=True, revert=True)
+@command("apply with always-canary: no", settings=OVERLAP | {"always_canary": False})
 async def apply(world, intent, settings, canary=False, pause=False, repeat=False, revert=False):
+    intent = intent.but(always_canary=settings.get("always_canary", intent.always_canary))
+    asks_for_canary = canary
+    canary = canary or intent.always_canary
     repeated = intent.settled if revert else intent.newest
     if repeat and (repeated is None or (canary and repeated.written["password"].startswith(TRUNCATED))):
         raise NotApplicable
     fields = {"password": repeated.written["password"] if repeat else world.new_value()}
-    declared = requests.Declared(name=NAME, fields=fields, grants=(GRANT,), canary=canary, pause=pause, **settings)
+    declared = requests.Declared(
+        name=NAME, fields=fields, grants=(GRANT,), canary=asks_for_canary, pause=pause, **settings
+    )
     (answer,) = (await send(world, routes.APPLY, requests.Apply(secrets=(declared,))))["secrets"]
     intent, wrote_values = intent.but(granted=True), answer["result"] in ("created", "updated")
     has_news = canary and not answer.get("nothing_to_try")
@@ -209,20 +224,23 @@ def undone_at_once(intent: Intent, fields: dict[str, bytes], answer: dict) -> Do
 
 @command("patch password", field="password")
 @command("patch key", field="key")
-async def patch_field(world, intent, field):
+@command("patch --no-canary password", field="password", no_canary=True)
+async def patch_field(world, intent, field, no_canary=False):
+    if intent.always_canary and not no_canary:
+        return await patch_with_canary(world, intent, field, asks=False)
     change = {field: world.new_value()}
-    answer = await send(world, routes.PATCH_SECRET, requests.Patch(fields=change))
+    answer = await send(world, routes.PATCH_SECRET, requests.Patch(fields=change, no_canary=no_canary))
     intent = intent.edited(lambda old: old._replace(written=old.written | change), only_trial=is_on_trial(answer))
-    return Done(intent, Action.PATCH, answer, may_end_change=field == "key")
+    return Done(intent, Action.PATCH, answer, may_end_change=field == "key", no_canary=no_canary)
 
 
 @command("patch --canary password", field="password")
 @command("patch --canary key", field="key")
 @command("patch --canary --pause password", field="password", pause=True)
-async def patch_with_canary(world, intent, field, pause=False):
+async def patch_with_canary(world, intent, field, pause=False, asks=True):
     """It joins a paused canary without ending the pause."""
     change = {field: world.new_value()}
-    answer = await send(world, routes.PATCH_SECRET, requests.Patch(fields=change, canary=True, pause=pause))
+    answer = await send(world, routes.PATCH_SECRET, requests.Patch(fields=change, canary=asks, pause=pause))
     expected = intent.newest._replace(written=intent.newest.written | change)
     action = Action.PATCH if skips_canary(intent, answer) else Action.PATCH_CANARY
     intent = intent.on_trial(expected, answer.get("untried", False), pause=pause or intent.pause == "paused")
@@ -238,6 +256,13 @@ async def patch_settings(world, intent, settings):
     answer = await send(world, routes.PATCH_SECRET, requests.Patch(**settings))
     action = Action.SET_ACCESS if answer["version"] == version else Action.PATCH
     return Done(intent, action, answer, may_end_change=None in settings.values())
+
+
+@command("patch --always-canary", is_required=True)
+@command("patch --always-canary no", is_required=False)
+async def patch_always_canary(world, intent, is_required):
+    answer = await send(world, routes.PATCH_SECRET, requests.Patch(always_canary=is_required))
+    return Done(intent.but(always_canary=is_required), Action.SET_ACCESS, answer)
 
 
 @command("patch --expires 1h", ends_in=HOUR_MS)
@@ -290,6 +315,7 @@ async def restore(world, intent):
     answer = {key: line[key] for key in ("in_progress",) if key in line}
     if line["restore"] == "removed":
         return Done(intent.but(deleted=True), Action.DELETE, answer)
+    intent = intent.but(always_canary=saved.always_canary)
     if saved.applied is None:
         intent = intent.but(applied=None)
     elif intent.applied is None:  # the backup brings the applier back, and pods keep what they have

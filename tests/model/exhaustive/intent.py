@@ -38,6 +38,7 @@ class Intent:
     """Those of the values that are gone that never passed a canary."""
     pause: str = ""
     """Whether the version on trial is "paused" or "resumed". Empty if nobody has asked to pause it."""
+    always_canary: bool = False
 
     @property
     def newest(self) -> Expected | None:

@@ -73,6 +73,37 @@ def only_a_passed_canary_reaches_all_pods(step: Step) -> None:
     require(not leaked or step.done.names_old_values, "a value that has not passed its canary reaches all pods")
 
 
+def only_its_user_changes_always_canary(step: Step) -> None:
+    """Each version that pods have counts, because an undo or a backup would bring its setting back."""
+    record = step.after.record
+    if record is None:
+        return
+    for version in filter(None, (record, record.settled(), record.released(), record.released_trial())):
+        is_required = bool(version.attributes.always_canary)
+        require(is_required == step.done.intent.always_canary, "always_canary changes unasked")
+
+
+def required_canary_is_skipped_only_on_request(step: Step) -> None:
+    before, done, after = step.before, step.done, step.after
+    if not done.intent.always_canary or before.settled is None or before.record.deleted or after.settled is None:
+        return
+    if done.no_canary or done.action in (Action.ROLLBACK, Action.RESTORE, Action.ROTATE_NOW, Action.PROMOTE):
+        return
+    if not before.record.released().version:  # the applier has released nothing that the other pods could keep
+        return
+    # A field that gets its first generated value replaces none.
+    in_use = [field for field in before.settled.fields if not field.endswith(COMPANIONS)]
+    is_unchanged = all(after.settled.fields.get(field) in (None, before.settled.fields[field]) for field in in_use)
+    require(is_unchanged, "a new value skips the canary that its secret requires")
+
+
+def no_canary_reaches_all_pods(step: Step) -> None:
+    if step.done.no_canary:
+        new_values = set(step.after.settled.fields.values()) - step.before.values
+        require(new_values, "--no-canary misses the pods outside a canary")
+        require(any(line.get("no_canary") for line in step.audit), "--no-canary is not audited")
+
+
 def paused_value_stays_in_one_pod(step: Step) -> None:
     """Only a resume, or a command that ends or replaces the canary, changes that. No other canary is paused."""
     after, is_paused = step.after, step.done.intent.pause == "paused"
@@ -286,6 +317,9 @@ def the_table_is_followed(step: Step) -> None:
 CHECKS = (
     acknowledged_writes_are_in_effect,
     only_a_passed_canary_reaches_all_pods,
+    only_its_user_changes_always_canary,
+    required_canary_is_skipped_only_on_request,
+    no_canary_reaches_all_pods,
     paused_value_stays_in_one_pod,
     new_value_waits_for_a_held_pod,
     old_values_return_only_on_request,

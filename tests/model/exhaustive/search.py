@@ -16,6 +16,7 @@ from .world import HOUR_MS, SECOND_MS, View, World, audit_lines
 
 WAVE, STEP = "the store starts the next wave", "the store takes the next rotation step"
 CONFIRM, RESUME = "the applier confirms", "rollout resume"
+MARK = "patch --always-canary"
 SETUP = {
     "patch --applier": commands.set_applier,
     "put with a schedule": functools.partial(commands.put, settings=SCHEDULE),
@@ -83,6 +84,14 @@ STATES = {
         "patch --overlap never",
     ],
     "canary with an applier": ["put --generate", "patch --applier", "put --canary --generate", CONFIRM, WAVE],
+    "always-canary": ["put", "put --always-canary", "rollout promote"],
+    "always-canary, with a schedule": ["put --generate", MARK],
+    "always-canary, in wave 1": ["put --generate", MARK, "apply", WAVE],
+    "always-canary, in a rotation step": ["put --generate", MARK, STEP, WAVE],
+    "always-canary, after an undo": ["put", "put --always-canary", "rollout undo"],
+    "always-canary, with an applier": ["put --generate", "patch --applier", "put --generate", MARK, "apply"],
+    "always-canary, deleted": ["put", MARK, "delete"],
+    "always-canary, set since the backup": ["put", BACKUP, MARK],
     "deleted": ["put --generate", "delete"],
     "deleted during a canary": [*_CANARY, WAVE, "delete"],
     "deleted during a rotation": [*_ROTATING, "delete"],
@@ -204,7 +213,7 @@ def _shape(view: View) -> tuple:
         attributes, rotation = version.attributes, version.rotation
         progress = rotation and (rotation.step, bool(rotation.confirmed_ms), bool(rotation.retry_ms))
         distinct = len(set(version.fields.values()))
-        settings = attributes.rotate_every, attributes.overlap, attributes.rotate_canary
+        settings = attributes.rotate_every, attributes.overlap, attributes.tries_rotations
         return tuple(version.fields), distinct, settings, tuple(map(bool, attributes.window)), progress
 
     canary = view.record.trying

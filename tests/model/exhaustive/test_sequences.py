@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from node.store import canary_transitions
+from node.model.attributes import Attributes
+from node.store import _canary_requirement, canary_transitions
 from node.store.canary import Canary
 from node.store.rules import TABLE, Action, Fate, Phase, Row
 
@@ -101,3 +102,14 @@ async def test_search_reports_a_write_that_bypasses_a_hold(state, monkeypatch):
     assert (await search(state, depth=1)).shortest == {}
     monkeypatch.setattr(Canary, "would_bypass_hold", False)
     assert list((await search(state, depth=1)).shortest) == ["a value bypasses the hold"]
+
+
+async def test_search_reports_a_rotation_that_skips_a_required_canary(monkeypatch):
+    monkeypatch.setattr(Attributes, "tries_rotations", False)
+    findings = await search("always-canary, with a schedule", depth=1)
+    assert "a new value skips the canary that its secret requires" in findings.shortest
+
+
+async def test_search_reports_an_undo_that_would_remove_always_canary(monkeypatch):
+    monkeypatch.setattr(_canary_requirement, "in_every_version", lambda record: record)
+    assert list((await search("idle", depth=1)).shortest) == ["always_canary changes unasked"]

@@ -39,6 +39,8 @@ def store(world, state, changed):
         expected = (own := secret.canary) and (own.undone, own.before, own.wave, own.pause)
         what = f"the canary of {name} is (undone, before, wave, pause)"
         require(actual == expected, "state", f"{what} {actual}, not {expected}")
+        is_required = found.get("always_canary", False)
+        require(is_required == secret.always_canary, "state", f"always_canary of {name} is {is_required}")
         if name in changed:
             _history(world, name, secret)
     return max((one["index"] for one in listed.values()), default=0)
@@ -163,6 +165,13 @@ def _unexplained(lines, old, new):
             return "the names of its fields"
         if "rollback" in events and not ((source := old.find(said.get("to"))) and source.fields == new.current.fields):
             return "which version came back"
+    if (
+        new.always_canary
+        and not model.requires_canary(old)
+        and "rollback" not in events
+        and not said.get("always_canary")
+    ):
+        return "that it requires a canary"
     grants = set(said.get("grants_set", old.grants if old else ()))
     if (grants | set(said.get("grants_added", ()))) - set(said.get("grants_removed", ())) != new.grants:
         return "the new grants"

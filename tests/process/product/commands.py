@@ -162,7 +162,9 @@ class Commands:
 
     # -- steps ------------------------------------------------------------------------------------------------------
 
-    def put(self, name, grants=None, window=model.ALWAYS, canary=False, pause=False, same=False, **content):
+    def put(
+        self, name, grants=None, window=model.ALWAYS, canary=False, pause=False, same=False, no_canary=False, **content
+    ):
         """`same`: it repeats the newest value, as a CI job does."""
         fields, window, there = self.fields(name, **content), self.window(window), self.state.get(name)
         if same and there and not there.deleted and there.released is None:
@@ -172,6 +174,10 @@ class Commands:
         words = ["put", name, "--from-json", "-", *self.window_options(window)]
         words += ["--keep-window"] * (KEEP in window) + ["--canary"] * canary + ["--pause"] * pause
         words += [word for grant in sorted(grants or ()) for word in ("--for", grant)]
+        if model.requires_canary(there) and not canary:
+            words += ["--no-canary"] * no_canary
+            canary = not no_canary
+            self.seen["put with --no-canary" if no_canary else "put that gets a canary"] += 1
         options = {"grants": grants, "window": window, "canary": canary, "pause": pause, **self.new(name)}
         said = self.change(name, words, lambda one: model.put(one, fields, **options), dict(fields), named=not canary)
         if said and canary:
@@ -195,9 +201,16 @@ class Commands:
         words = ["patch", name, "--from-json", "-", *self.window_options(window), *["--remove", remove] * bool(remove)]
         every = changes | ({remove: None} if remove else {})
         words += ["--canary"] * canary + ["--pause"] * pause
+        canary = canary or model.requires_canary(self.state.get(name))
         options = canary, checks.now(), pause
         said = self.change(name, words, lambda one: model.patch(one, every, window, *options), changes)
         self.seen["patch with a canary"] += bool(said and canary)
+
+    def always_canary(self, name, is_required):
+        def changed(one):
+            return dataclasses.replace(model.existing(one), always_canary=is_required)
+
+        self.change(name, ["patch", name, "--always-canary", "yes" if is_required else "no"], changed, free=True)
 
     def window_step(self, name, window):
         window = self.window(window)
@@ -302,9 +315,10 @@ class Commands:
             pause = bool(options["canary"] and options["pause"])
             file[each] |= {"pause": True} if pause else {}
             file[each] |= {} if grants is None else {"for": sorted(grants)}
+            canary = options["canary"] or model.requires_canary(state.get(each))
             try:
                 secret, words[each] = model.apply(
-                    state.get(each), fields, grants, window, options["canary"], pause, **self.new(each)
+                    state.get(each), fields, grants, window, canary, pause, **self.new(each)
                 )
             except Refused as refused:
                 codes = codes - {""} | {refused.args[0], "usage"}

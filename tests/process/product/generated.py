@@ -18,6 +18,8 @@ class Generating(Operations):
     def generated(self, name, node, key):
         """It begins with any secret, and purges it at the end, so that no other step meets a rotation."""
         self.quota(name, default=False, secrets="unlimited", size="unlimited")
+        if model.requires_canary(self.state.get(name)):  # the model has no canaries of rotations
+            self.purge(name)
         new, there = f"{name}:{'?' * 16}", self.state.get(name)
         grants = frozenset({"demo/*"}) | (there.grants if there else frozenset())
         words = ["put", name, "--generate", f"x={name}:[a-z]{{16}}", "--overlap", "1s"]

@@ -24,7 +24,8 @@ class Refused(Exception):
 @dataclass(frozen=True)
 class Version:
     """`fields`: sorted (name, value). `past`: "tried" if it never passed its canary, "deleted" if the secret was deleted
-    while all pods had it. `saved`: its grants and window when a restore replaced it. `author`: the kind of its author."""
+    while all pods had it. `saved`: its grants, window and `always_canary` when a restore replaced it.
+    `author`: the kind of its author."""
 
     number: int
     fields: tuple
@@ -58,6 +59,7 @@ class Secret:
     born: int = 0
     released: tuple | None = None
     """The fields that pods keep while the current version waits for an applier. Empty if they have none."""
+    always_canary: bool = False
 
     @property
     def current(self):
@@ -171,6 +173,10 @@ def changes_between(older, newer):
         "removed": sorted(old.keys() - new.keys()),
         "perhaps_changed": [],
     }
+
+
+def requires_canary(secret):
+    return secret is not None and secret.always_canary
 
 
 def put(
@@ -317,7 +323,9 @@ def rollback(secret, to, with_grants):
         return _next_version(secret, old.fields, spared=spared, window=window)
     if old.saved is None:
         raise Refused("conflict")
-    return _next_version(secret, old.fields, spared=spared, grants=old.saved[0], window=old.saved[1], undecided=False)
+    grants, window, always_canary = old.saved
+    secret = replace(secret, always_canary=secret.always_canary or always_canary)
+    return _next_version(secret, old.fields, spared=spared, grants=grants, window=window, undecided=False)
 
 
 def delete(secret):
@@ -356,14 +364,16 @@ def restore(saved, there, *, replacing, named, newcomer, **new):
             return delete(there), "removed"
         return there, "" if saved is None else "kept"
     if there is None or replacing or (there.deleted and named):
-        return _restored(saved, there, **new), "restored" if there is None or there.deleted else "replaced"
-    if newcomer and there.undecided and not there.deleted:
-        after = grant(there, saved.grants)
+        after = replace(_restored(saved, there, **new), always_canary=saved.always_canary)
+        return after, "restored" if there is None or there.deleted else "replaced"
+    if not newcomer or there.deleted:
+        return there, "kept"
+    after = replace(there, always_canary=there.always_canary or saved.always_canary)
+    if there.undecided:
+        after = grant(after, saved.grants)
         if not there.trial and there.window == ALWAYS and there.current.fields == saved.settled()[0]:
             after = replace(after, window=saved.settled()[1])
-        if after != there:
-            return after, "regranted"
-    return there, "kept"
+    return after, "kept" if after == there else "regranted"
 
 
 def _is_same(saved, there):
@@ -372,7 +382,7 @@ def _is_same(saved, there):
             saved.settled() is None and there.current.past == "tried" and there.current.fields == saved.current.fields
         )
     same_current = (saved.current.fields, saved.window) == (there.current.fields, there.window)
-    if saved.grants != there.grants:
+    if (saved.grants, saved.always_canary) != (there.grants, there.always_canary):
         return False
     if there.trial:
         return bool(saved.trial) and same_current and saved.settled() == there.settled()
@@ -384,7 +394,9 @@ def _restored(saved, there, **new):
         windows = {there.trial.before: there.trial.window} if there.trial else {}
         windows[there.current.number] = there.window
         versions = [
-            replace(one, saved=(there.grants, windows[one.number])) if one.number in windows else one
+            replace(one, saved=(there.grants, windows[one.number], there.always_canary))
+            if one.number in windows
+            else one
             for one in there.versions
         ]
         there = replace(there, versions=tuple(versions))

@@ -15,7 +15,7 @@ KEYS = ("data", "root", "sealing", "peer-ca", "server-ca")
 QUICK = {
     "put": 10, "canary": 10, "wave": 18, "undo": 5, "patch": 4, "window": 5, "apply": 6, "rollback": 9, "delete": 4,
     "undelete": 3, "purge": 3, "grant": 5, "revoke": 3, "backup": 4, "restore": 7, "quota": 4, "promote": 4,
-    "pause": 6, "resume": 4,
+    "pause": 6, "resume": 4, "always_canary": 4,
 }  # fmt: skip
 SLOW = ("rotate", "recover", "disaster", "kill", "expire", "replace", "flip", "generated", "hold")
 """They take seconds, so each comes once in a round."""
@@ -65,7 +65,7 @@ def _options(chance: random.Random, kind: str, number: int) -> dict:
 
     def put():
         options = content() | {"grants": maybe(0.5, grants()), "window": window(0.15, maybe(0.3, KEEP))}
-        return options | {"same": number % 3 == 0}
+        return options | {"same": number % 3 == 0, "no_canary": number % 4 == 0}
 
     def patch():
         options = content() | {"remove": maybe(0.2, chance.choice("xy")), "window": window(0.1, KEEP)}
@@ -82,6 +82,7 @@ def _options(chance: random.Random, kind: str, number: int) -> dict:
     makers = {
         "put": put,
         "patch": patch,
+        "always_canary": lambda: {"is_required": maybe(0.8, True, False)},
         "window": lambda: {"window": chance.choice(((hours, KEEP), (KEEP, hours), (None, None)))},
         "apply": lambda: {"own": declared(), "others": {name: declared() for name in chance.sample(NAMES, hours % 3)}},
         "rollback": lambda: {"back": maybe(0.3, chance.randrange(5)), "with_grants": maybe(0.2, True)},
