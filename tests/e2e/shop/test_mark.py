@@ -1,0 +1,66 @@
+"""Once a secret is marked with --always-canary, a wrong key fails no request, although its write asks for no canary."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from ...process.upgrade import builds
+from . import sharing
+from .environment import UNDONE
+from .release import Release, Source, verify
+from .shop import Shop
+
+WITHOUT_ALWAYS_CANARY = "75136d8d"
+"""0.10.0."""
+
+
+def install_marked(shop: Shop) -> Release:
+    """Staging has one web server, so every request would fail if that got a wrong key."""
+    release = shop.install("staging", Source.PUT, verify(hold=True))
+    shop.ci.must(f"safe patch {release.secret} --always-canary")
+    return release
+
+
+@contextmanager
+def contained_wrong_key(shop: Shop, release: Release) -> Iterator[str]:
+    """Yield a wrong key to write. It must reach only one held web server, and be undone."""
+    key = release.wrong_key()
+    with sharing.calm_store(shop.lab), release.measured("a wrong key without --canary"):
+        yield key
+        assert release.follow().code == UNDONE
+        release.wait_until_all_have(release.first_key)
+    assert not release.traffic.failures()
+    assert release.reach(key) == {"web": 1}
+
+
+@pytest.mark.parametrize("command", ["put", "patch"])
+def test_marked_secret(shop: Shop, command: str):
+    release = install_marked(shop)
+    with contained_wrong_key(shop, release) as key:
+        shop.ci.must(f"safe {command} {release.secret}", stdin=key)
+
+
+def test_marked_secret_and_an_older_safe(shop: Shop, tmp_path: Path):
+    try:
+        old = builds.of_revision(WITHOUT_ALWAYS_CANARY, tmp_path / "old")
+    except builds.Missing as missing:
+        pytest.skip(str(missing))
+    release = install_marked(shop)
+    with contained_wrong_key(shop, release) as key:
+        put = shop.ci.run(f"{shlex.join(old.commands['safe'])} put {release.secret}", stdin=key)
+        assert put.code == 0
+        assert "is tried in a canary" in put.stderr
+
+
+def test_marked_safesecret(shop: Shop):
+    release = shop.install("staging", Source.SAFESECRET, verify(hold=True))
+    release.seal(release.first_key, "--always-canary")
+    shop.ci.must(release.upgrade())
+    with contained_wrong_key(shop, release) as key:
+        release.seal(key, options="")
+        assert shop.ci.run(release.upgrade("--wait")).code == 1
