@@ -89,7 +89,7 @@ STATES = {
     "always-canary, in wave 1": ["put --generate", MARK, "apply", WAVE],
     "always-canary, in a rotation step": ["put --generate", MARK, STEP, WAVE],
     "always-canary, after an undo": ["put", "put --always-canary", "rollout undo"],
-    "always-canary, with an applier": ["put --generate", "patch --applier", "put --generate", MARK, "apply"],
+    "always-canary, with an applier": ["put --generate", "patch --applier", MARK, "put --generate"],
     "always-canary, deleted": ["put", MARK, "delete"],
     "always-canary, set since the backup": ["put", BACKUP, MARK],
     "deleted": ["put --generate", "delete"],
