@@ -12,7 +12,8 @@ import pytest
 from ...process.upgrade import builds
 from . import sharing
 from .environment import UNDONE
-from .release import Release, Source, verify
+from .outcomes import assert_nothing_failed
+from .release import HELM_TIMEOUT, Release, Source, verify
 from .shop import Shop
 
 WITHOUT_ALWAYS_CANARY = "75136d8d"
@@ -34,7 +35,7 @@ def contained_wrong_key(shop: Shop, release: Release) -> Iterator[str]:
         yield key
         assert release.follow().code == UNDONE
         release.wait_until_all_have(release.first_key)
-    assert not release.traffic.failures()
+    assert_nothing_failed(release)
     assert release.reach(key) == {"web": 1}
 
 
@@ -63,4 +64,4 @@ def test_marked_safesecret(shop: Shop):
     shop.ci.must(release.upgrade())
     with contained_wrong_key(shop, release) as key:
         release.seal(key, options="")
-        assert shop.ci.run(release.upgrade("--wait")).code == 1
+        assert shop.ci.run(release.upgrade(f"--wait {HELM_TIMEOUT}")).code == 1
