@@ -54,7 +54,7 @@ def about_bypassed_hold(write: Write, pods: Iterable[Pod]) -> Iterator[Note]:
         return
     problem = (
         f"this write has no canary, so the pods of {output.few(accounts, _MAX_NAMED)} get its value unchecked, "
-        "despite `hold=yes`"
+        "despite the hold"
     )
     if write.is_safesecret:
         yield Note("HoldBypassed", f"{problem}; to try every new value first, add `alwaysCanary: true` to the spec")

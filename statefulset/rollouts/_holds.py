@@ -22,9 +22,9 @@ _EXPLANATIONS: Final[dict[str, str]] = {
 _RELOADS: Final = "its running pods reload the value, and only a new pod is held; use `raftsafe.io/notify: restart`"
 _CANNOT_START: Final = "a canary skips it, because a new pod would wait for a secret or a file; `safe doctor` names it"
 _OLD_SIDECAR: Final = "its sidecar is older than 0.10.0; upgrade the sidecar's image, and run `kubectl rollout restart`"
-_OLD_NODE: Final = "can fail requests even if it has `hold=yes`: a store node is older than 0.10.0; upgrade the store"
+_OLD_NODE: Final = "can fail requests even if its check holds: a store node is older than 0.10.0; upgrade the store"
 _UNVERIFIED: Final = (
-    "cannot try the value first, so other workloads get it unverified despite `hold=yes`; correct that before you "
+    "cannot try the value first, so other workloads get it unverified despite the hold; correct that before you "
     "change the value, and stop a running canary with `safe rollout undo`"
 )
 
@@ -54,7 +54,7 @@ def gaps(rollout: Rollout, consumers: Consumers) -> Iterator[tuple[Consumer, str
             continue
         why = _why_not_held(pod, connected.get(f"{pod.namespace}/{pod.pod}"))
         if why:
-            yield pod, f"can fail requests despite `hold=yes`: {why}"
+            yield pod, f"can fail requests despite the hold: {why}"
 
 
 def _may_have_unreported_hold(pod: Consumer) -> bool:

@@ -34,10 +34,19 @@ def predict(consumers: Consumers, rollout: Rollout | None = None) -> dict[str, A
     return decide_roles(rollout.name, workloads, _chosen(rollout, workloads))
 
 
-def held_pods(consumers: Consumers, rollout: Rollout) -> list[Consumer]:
+def held_pods(consumers: Consumers, rollout: Rollout | None) -> list[Consumer]:
     """Return the present pods of the workload whose new pod passes `verify` before any other gets the value."""
     held = with_role(predict(consumers, rollout), Role.HELD)
     return [pod for pod in consumers.consumers if workload_of(pod) in held]
+
+
+def shielded_pods(consumers: Consumers, rollout: Rollout | None) -> list[Consumer]:
+    """Return the pods that read only what a held pod verifies before them, such as a web server's workers."""
+    held = held_pods(consumers, rollout)
+    if any(pod.gets_all_fields for pod in held):
+        return list(consumers.consumers)
+    covered = {field for pod in held for field in pod.named_fields}
+    return [pod for pod in consumers.consumers if held and not pod.gets_all_fields and covered >= {*pod.named_fields}]
 
 
 def _chosen(rollout: Rollout, workloads: Sequence[WorkloadFacts]) -> str:

@@ -16,7 +16,7 @@ from statefulset import output
 from statefulset.client import canaries, merge
 from statefulset.client.errors import ClientError
 from statefulset.client.merge import Rollout, full_name
-from statefulset.rollouts import _holds, _present_value, _slow_probes
+from statefulset.rollouts import _holds, _predicted_roles, _present_value, _slow_probes
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
@@ -198,7 +198,10 @@ def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -
     trying = {each.workload for each in found if each.proof.tries and each.is_running and not each.is_unhealthy}
     gaps = list(_idle_gaps(rollout, consumers, namespace, with_accounts=bool(found)))
     with_failing_check = {workload for workload, _ in _present_value.pods_with_failing_check(rollout, consumers)}
+    shielded = {_listed_witness(pod).workload for pod in _predicted_roles.shielded_pods(consumers, rollout)}
     for witness in found:
+        if witness.workload in shielded and witness.proof.gap in (Gap.NO_PROBE, Gap.PORT_PROBE):
+            continue  # it need not notice a wrong value, because it does not get one
         if witness.workload in with_failing_check and witness.proof.gap is None:
             continue  # it has a more exact warning
         is_foreign = _is_foreign(witness, namespace)

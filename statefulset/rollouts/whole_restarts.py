@@ -44,14 +44,16 @@ def describe(consumers: Consumers, namespace: str = "", *, pause: bool = False) 
     """Return one sentence for each reason, with its workloads. With `namespace`, those of others are not named."""
     result = _WITH_PAUSE if pause else _WITHOUT_PAUSE
     sentences = []
+    shielded = [] if pause else _predicted_roles.shielded_pods(consumers, None)
+    safe_to_restart = set(map(_name, shielded))
     for pod in _restarted(consumers):
-        if pod.no_first_pod:
+        if pod.no_first_pod and (pod.holds or _name(pod) not in safe_to_restart):
             is_foreign = pod.namespace == HIDDEN or namespace not in ("", pod.namespace)
             why = _EXPLANATIONS.get(pod.no_first_pod, pod.no_first_pod)
             if pod.needs_min_ready and pod.no_first_pod != NoFirstPod.TOO_FEW_READY:
                 why += ", or set `minReadySeconds: 90` to keep an old pod while a new one is observed"
                 if pod.has_probe and not pod.holds:
-                    why += "; if it serves HTTP, `raftsafe.io/verify` with `hold=yes` lets one new pod go first"
+                    why += '; if it serves HTTP, `raftsafe.io/verify: ":PORT/PATH"` lets one new pod go first'
             subject = "a workload in another namespace" if is_foreign else _name(pod)
             sentences.append((subject, f"{result}: {why}"))
     return grouped(sentences)

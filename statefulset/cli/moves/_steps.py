@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from node.model import shell
+from node.model.pods import template_holds
 from statefulset import DOCS, output
 from statefulset.advice import _unused_holds
 from statefulset.cli.moves import _deletion, _plan
@@ -27,11 +28,9 @@ from statefulset.doctor.moves.gathering import gather
 from statefulset.doctor.moves.prediction import Workload
 from statefulset.doctor.moves.scene import Scene
 from statefulset.injector import pods, tools
-from statefulset.injector.annotations import PREFIX
 from statefulset.injector.entrypoint import Entrypoint
 
 _CHECKS_THAT_NEED_THE_IMPORT: Final = ("secrets", "writers")
-_VERIFY: Final = PREFIX + "verify"
 _FAILED_CHECK_HINT: Final = "resolve each FAIL, and repeat this command"
 
 
@@ -264,12 +263,12 @@ def _warn_of_unused_hold(secret: Copies, release: Release) -> None:
         return
     titles = []
     for workload in release.workloads:
-        holds = "hold=yes" in workload.annotations.get(_VERIFY, "").split()
+        holds = template_holds(workload.source.template or {}, "")
         if holds and secret.name in workload.referenced:
             titles.append(workload.source.title)
     if titles:
         problem = f"a write of {secret.name} without a canary would reach {output.few(titles, 5)} unchecked"
-        output.note(f"warning: {problem}, despite `hold=yes`; {_unused_holds.remedy(secret.name)}")
+        output.note(f"warning: {problem}, despite the hold; {_unused_holds.remedy(secret.name)}")
 
 
 def _require_entrypoints(plan: Plan, failures: Mapping[str, Sequence[str]]) -> None:

@@ -31,7 +31,7 @@ def holds(facts: Facts) -> Iterator[Finding]:
     names = sorted(pods_by_secret)
     for name in names[:MAX_NAMED]:
         accounts = few(_unused_holds.accounts_that_hold(pods_by_secret[name]))
-        what = f"{name}: a write without a canary would reach the pods of {accounts} unchecked, despite `hold=yes`"
+        what = f"{name}: a write without a canary would reach the pods of {accounts} unchecked, despite the hold"
         yield Finding("holds", "warn", what, _unused_holds.remedy(name))
     if names[MAX_NAMED:]:
         yield Finding("holds", "warn", f"the same applies to {few(names[MAX_NAMED:])}", _unused_holds.remedy("NAME"))

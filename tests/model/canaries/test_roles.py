@@ -8,7 +8,7 @@ from node.store import commands
 
 from .site import NAME, NEW, OTHER, App, Site
 
-UNVERIFIED = "despite `hold=yes`"
+UNVERIFIED = "despite the hold"
 
 
 def promise(app):
@@ -171,3 +171,13 @@ def test_a_pause_that_waits_for_another_names_its_secret():
     assert waiting.description.endswith(f"which must end first ({NAME})")
     site.do(commands.Undo, name=NAME)
     site.until(lambda: had_value(site.apps[0], OTHER))
+
+
+@pytest.mark.parametrize("check", ["key", ""])
+def test_a_worker_gets_no_warning_beside_a_web_server_that_holds(check):
+    site = Site()
+    App(site, "shop/web", 2, check)
+    worker = App(site, "shop/mailer", 1)
+    site.settle()
+    worker.pods[0].object["spec"]["containers"][0]["readinessProbe"] = None
+    assert ("Deployment shop/mailer may not notice" in write(site, wrong=False)) == (not check)

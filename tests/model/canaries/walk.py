@@ -191,7 +191,7 @@ class Walk:
         said = self.said[name]
         if match := PROMISE.search(said):
             return [app for app in self.site.apps if app.check and match[3] in (None, app.name)]
-        if "despite `hold=yes`" in said or "cannot spare a pod" in said:
+        if "despite the hold" in said or "cannot spare a pod" in said:
             return []
         return [app for app in self.site.apps if app.check]
 

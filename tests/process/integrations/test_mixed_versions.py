@@ -113,7 +113,7 @@ def test_old_safe_and_safe_control_follow_a_hold_and_replace_its_pod(plane, old,
 def test_old_sidecar_is_reported_and_its_check_still_undoes_a_wrong_value(plane, old, tmp_path):
     with MixedStore(plane, NEW, tmp_path) as store, deployed(store, old) as pods, old_control(old, store, RESTARTS):
         written = store.typed(NEW, "put", NAME, "--canary", stdin=b"wrong")
-        assert "despite `hold=yes`: its sidecar is older than 0.10.0" in written.err
+        assert "despite the hold: its sidecar is older than 0.10.0" in written.err
         status = store.attempt(NEW, "rollout", "status", NAME, "--wait")
         assert status.code == 1
         assert "the answer was 500" in status.out

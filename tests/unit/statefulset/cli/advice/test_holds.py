@@ -35,7 +35,7 @@ pytestmark = pytest.mark.slow
 
 PLAN = "must pass verify with it before any other pod gets it"
 REFUSAL = "would get this change before a pod with `hold=yes` has verified it"
-UNVERIFIED = "cannot try the value first, so other workloads get it unverified despite `hold=yes`"
+UNVERIFIED = "cannot try the value first, so other workloads get it unverified despite the hold"
 RECREATE = {"strategy": {"type": "Recreate"}}
 
 
@@ -101,7 +101,7 @@ def test_what_cannot_be_held_is_named(safe, kubernetes, command, web, why):
         declared = {"secrets": {NAME: {"value": "two", "canary": True}}}
         done = safe("apply", "-f", "-", stdin=json.dumps(declared).encode())
     assert done.code == 0
-    assert f"payments/web can fail requests despite `hold=yes`: {why}" in done.error
+    assert f"payments/web can fail requests despite the hold: {why}" in done.error
 
 
 @for_each_obstacle
@@ -118,7 +118,7 @@ def test_a_safesecret_names_what_cannot_be_held(kubernetes, api, server, tmp_pat
         reconciler.reconcile(NAME)  # follows its canary
     (stored,) = api.cluster.list("raftsafe.io", "safesecrets", "payments")
     message = reconcile.ready_condition(stored["status"])["message"]
-    assert f"payments/web can fail requests despite `hold=yes`: {why}" in message
+    assert f"payments/web can fail requests despite the hold: {why}" in message
 
 
 def add_skipped_web(kubernetes, cause):
