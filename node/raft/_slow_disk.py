@@ -33,10 +33,15 @@ class SlowDisk:
         """How long the latest slow write took, or has taken so far."""
         self._seen_at = -math.inf
         self._logged_at = -math.inf
+        self._troubled_at = -math.inf
+
+    def note_trouble(self, now: float) -> None:
+        """Note that the disk has a known fault. A write that waits for free space says nothing about its speed."""
+        self._troubled_at = now
 
     def record(self, seconds: float, now: float) -> None:
         """Note how long a write took, or has been pending."""
-        if seconds <= self._stall_seconds:
+        if seconds <= self._stall_seconds or now - seconds <= self._troubled_at:
             return
         self._seconds = seconds
         self._seen_at = now

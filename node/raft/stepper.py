@@ -109,7 +109,9 @@ class Stepper:
     def _watch_disk_speed(self, now: float) -> None:
         """Notice a write that hangs, and tell the peers whether the disk is slow, so that their errors can name it."""
         busy_since = self._core.log.disk_busy_since
-        if busy_since is not None and not self._disk.wal.trouble:
+        if self._disk.wal.trouble:
+            self._disk.slow.note_trouble(now)
+        elif busy_since is not None:
             self._disk.slow.record(now - busy_since, now)
         is_slow = bool(self._disk.slow.recent_ms(now))
         # A peer that has connected since the last announcement has not received it.
