@@ -119,6 +119,8 @@ class Retries:
         """How many attempts failed because the token was not valid according to the node's clock."""
         self._hurried = False
         """Whether the latest attempt had less than the normal connection timeout."""
+        self._ends_before_node = False
+        """Whether the latest attempt had less time than a node may take to answer."""
         self._has_continued_reviews = False
         """Whether a node has had its second chance to review the permissions of a batch."""
 
@@ -133,9 +135,19 @@ class Retries:
             self._next = 0  # try the same address again: a Service may route it to a node with a correct clock
         self._round.append(failure)
         # An attempt with little time left may fail only for that reason, so it does not replace an earlier failure.
-        if not (self._hurried and failure.kind in ("lost", "unreachable") and failure.server in self._last):
+        if not self._may_be_for_lack_of_time(failure):
             self._last[failure.server] = failure
         self._unsure |= failure.kind == "lost" or (failure.subcode or infer_subcode(failure.message)) == UNKNOWN_OUTCOME
+
+    def _may_be_for_lack_of_time(self, failure: Failure) -> bool:
+        """Return whether the server's earlier failure says more than this one, whose attempt had little time."""
+        earlier = self._last.get(failure.server)
+        if earlier is None:
+            return False
+        if self._hurried:
+            return failure.kind in ("lost", "unreachable")
+        # A node names the cause of a wait, such as slow disks, only at its own deadline.
+        return self._ends_before_node and failure.kind == "lost" and earlier.kind == "answered"
 
     def next(self, now: float) -> Attempt | Wait | Stop:
         """Return the next step: try a server, pause between rounds, or give up.
@@ -166,6 +178,7 @@ class Retries:
         # Half of what is left, so that a server which accepts and then hangs leaves time for the others.
         attempt_seconds = seconds_left / 2 if len(self._servers) > 1 else seconds_left
         self._hurried = attempt_seconds < CONNECT_SECONDS
+        self._ends_before_node = attempt_seconds < _NODE_DEADLINE_SECONDS
         return Attempt(
             server,
             min(self._connect, max(CONNECT_SECONDS, attempt_seconds), max(seconds_left, 0.05)),

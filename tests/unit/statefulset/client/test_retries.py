@@ -206,3 +206,14 @@ def test_a_batch_with_too_many_reviews_stays_on_its_node_and_ends_with_that_caus
         retries.record(failure)
     assert asked == [SERVERS[1]] * attempts
     assert step == Stop((failure,), unsure=False)
+
+
+def test_a_last_short_attempt_does_not_hide_the_cause_that_the_node_named():
+    server = SERVERS[0]
+    retries = Retries((server,), 0, 0.0, 10.0, patient=True)
+    retries.next(0.0)
+    retries.record(answered(server))
+    assert isinstance(retries.next(4.75), Wait)
+    assert isinstance(retries.next(5.25), Attempt)
+    retries.record(Failure("lost", server, "timed out"))
+    assert retries.next(10.0) == Stop((answered(server),), unsure=True)
