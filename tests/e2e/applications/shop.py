@@ -16,7 +16,7 @@ from urllib.parse import quote
 import yaml
 
 from ...lab.host import ROOT, LabError, run, until
-from ...unit.database_guide import step_3_of
+from ...unit.docs.database_guide import step_3_of
 from ..healing.store import Store
 from . import servers
 from .load import say

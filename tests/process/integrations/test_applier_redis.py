@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from ...fakes.reserved_port import reserved_port
-from ...unit.database_guide import GUIDE, code
+from ...unit.docs.database_guide import GUIDE, code
 from .applier_process import listens, without_sidecar
 from .databases import ORIGINAL_PASSWORD, Redis
 from .programs import HOST, ROOT, need, serving, shell, until

@@ -18,7 +18,7 @@ import psycopg
 import pytest
 import yaml
 
-from ...unit.database_guide import GUIDE, code, step_3_of
+from ...unit.docs.database_guide import GUIDE, code, step_3_of
 from . import applier_process
 from .databases import ORIGINAL_PASSWORD, MariaDB, MySQL, PostgreSQL, Redis
 from .postgresql_shop import Shop

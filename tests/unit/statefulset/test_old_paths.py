@@ -15,7 +15,7 @@ from statefulset._old_paths import NEW_PATHS
 from ...fakes import old_imports
 from ...lab.images import PACKAGES
 from ...process.upgrade import builds
-from ..manual import ROOT
+from ..docs.manual import ROOT
 
 pytestmark = pytest.mark.slow
 

@@ -31,5 +31,5 @@ def test_always_true_assertion_is_recognized(condition):
 
 @pytest.mark.extended
 def test_no_assertion_is_always_true():
-    paths = Path(__file__).parents[1].rglob("*.py")
+    paths = Path(__file__).parents[2].rglob("*.py")
     assert [f"{path}:{line}" for path in paths for line in always_true_lines(path.read_text("utf-8"))] == []

@@ -1,4 +1,4 @@
-"""Writes the pages of the manual that are derived from the code: python -m tests.unit.generated_pages"""
+"""Writes the pages of the manual that are derived from the code: python -m tests.unit.docs.generated_pages"""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from statefulset import manifests
 from statefulset.chart.schema import SCHEMA
 from statefulset.chart.write import write
 
-from .node.api.rig import Node
+from ..node.api.rig import Node
 
-REFERENCE = Path(__file__).parents[2] / "docs" / "reference"
-COMMAND = "python -m tests.unit.generated_pages"
+REFERENCE = Path(__file__).parents[3] / "docs" / "reference"
+COMMAND = "python -m tests.unit.docs.generated_pages"
 WORKLOADS = ("node", "control", "backup")
 CONSTANT_LABELS = ("state", "kind", "wave")
 """The labels for which every node exports every value."""

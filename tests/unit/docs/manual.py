@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")), *sorted((ROOT / ".github").glob("*.md"))]
 FOLDERS = "node|sidecar|statefulset|tests|docs"
 FENCE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)

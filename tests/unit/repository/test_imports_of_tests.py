@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-TESTS = Path(__file__).parents[1]
+TESTS = Path(__file__).parents[2]
 IMPORT = re.compile(r"^ *(?:from (?:\.|tests\b)\S* import (?:\([^)]*\)|[^#\n]*)|import tests\.\S+)", re.MULTILINE)
 TEST_MODULE = re.compile(r"\b(?:conftest|test_\w+)\b")
 ALLOWED = {"process/cluster/test_life.py": ["test_life"]}
@@ -33,7 +33,7 @@ def test_no_module_imports_a_test_file_or_a_conftest() -> None:
         ("    from ..api.test_backup import filled", ["test_backup"]),
         ("from . import (\n    rig,\n    test_backup as backups,\n)", ["test_backup"]),
         ("from tests.unit import conftest", ["conftest"]),
-        ("import tests.unit.test_docs", ["test_docs"]),
+        ("import tests.unit.docs.test_docs", ["test_docs"]),
         ("from aiohttp.test_utils import TestClient", []),
         ("from .rig import Node  # as in test_backup.py", []),
     ],

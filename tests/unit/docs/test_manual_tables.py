@@ -22,9 +22,9 @@ from statefulset.doctor.moves import checks
 from statefulset.identity import start
 from statefulset.injector.annotations import KNOWN
 
-from .statefulset.doctor import healthy
+from ..statefulset.doctor import healthy
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[3] / "docs"
 VARIABLE = re.compile("SAFE_[A-Z_]*[A-Z]")
 
 

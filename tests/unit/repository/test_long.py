@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
-from ..long import results
-from ..long.__main__ import main
-from ..long.suites import Suite
+from ...long import results
+from ...long.__main__ import main
+from ...long.suites import Suite
 
 pytestmark = [pytest.mark.slow, pytest.mark.nightly]
 

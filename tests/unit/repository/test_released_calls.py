@@ -17,7 +17,7 @@ from node.store.canary import Wave
 from node.store.rules import Fate, Row
 from statefulset.cli.advice.canary_advice import Advice
 
-from .node.canaries.cluster import Cluster
+from ..node.canaries.cluster import Cluster
 
 
 def test_mode_for_takes_pairs_and_triples():

@@ -17,7 +17,7 @@ NEEDS_NEW_LIBC = re.compile(r"\b(?:memfd_create|pidfd_open|pidfd_send_signal|cop
 
 def sources() -> Iterator[tuple[Path, str]]:
     for package in ("node", "sidecar", "statefulset", "tests"):
-        for path in (THIS_FILE.parents[2] / package).rglob("*.py"):
+        for path in (THIS_FILE.parents[3] / package).rglob("*.py"):
             if path != THIS_FILE:
                 yield path, path.read_text("utf-8")
 

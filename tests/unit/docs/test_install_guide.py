@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from ..fakes.safe_command import IN_SHELL
+from ...fakes.safe_command import IN_SHELL
 from .manual import PAGES, ROOT, steps_of
 
 FIRST_INSTALLATIONS = ("README.md", "docs/internals/testing.md")

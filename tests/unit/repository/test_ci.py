@@ -11,10 +11,10 @@ import sys
 import pytest
 import yaml
 
-from ..checkout import ROOT
-from ..long.suites import RELEASES, SUITES
-from ..process.upgrade.builds import LAST_RELEASE
-from .manual import environments, wrong_links, wrong_names
+from ...checkout import ROOT
+from ...long.suites import RELEASES, SUITES
+from ...process.upgrade.builds import LAST_RELEASE
+from ..docs.manual import environments, wrong_links, wrong_names
 
 ENVIRONMENTS = environments()
 

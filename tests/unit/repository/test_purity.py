@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from ..checkout import ROOT
+from ...checkout import ROOT
 
 DOCSTRING = re.compile(r'r?"""(.*?)"""', re.DOTALL)
 IMPURE_IMPORT = re.compile(r"^ *(?:import|from) (asyncio|socket|time|random|secrets|uvloop)\b", re.MULTILINE)

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from ..checkout import ROOT
+from ...checkout import ROOT
 
 
 def run(*arguments: str) -> subprocess.CompletedProcess[str]:

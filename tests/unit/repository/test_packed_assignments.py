@@ -6,7 +6,7 @@ import ast
 
 import pytest
 
-from .manual import ROOT
+from ..docs.manual import ROOT
 
 
 def is_packed(target: ast.expr, value: ast.expr) -> bool:

@@ -14,7 +14,7 @@ from statefulset import manifests
 from statefulset.injector.admission import review
 from statefulset.injector.patch import InjectorSettings
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 ISSUING_CALLS = {"issue", "issue_cert", "new_authority", "extended_authority", "not_valid_after"}
 PRIMITIVES = {"node/crypto/certs.py:_certificate_builder", "node/crypto/certs.py:extended_authority"}
 """These set the dates for others. The docstring lists what uses them."""

@@ -11,7 +11,7 @@ import pytest
 
 from sidecar.wire import _sentences as s
 
-from ..process.upgrade import builds
+from ...process.upgrade import builds
 
 pytestmark = pytest.mark.extended
 

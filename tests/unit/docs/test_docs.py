@@ -151,7 +151,7 @@ def test_the_readme_shows_only_steps_of_a_guide_that_tests_run(section: str, gui
 
 
 def test_what_does_not_exist_is_found() -> None:
-    here = "tests/unit/manual.py"
+    here = "tests/unit/docs/manual.py"
     good = f"`{here}:wrong_names`, {here}:ROOT, `tests/unit/`, [a](#one-two), [b](#one-two-1), `tox run -e lint,types`"
     page = ROOT / "README.md"
     text = f"# One, two\n## One two\n{good}\n```\n# no heading\n[no](link)\n```\n"

@@ -10,9 +10,9 @@ import yaml
 
 from statefulset import VERSION
 
-from ..fakes import pod_security
+from ...fakes import pod_security
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[3] / "docs"
 HOST_VARIABLES = {"postgresql": "PGHOST", "mysql": "MYSQL_HOST", "redis": "REDIS_HOSTS"}
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ..waiting import eventually, poll, until
+from ...waiting import eventually, poll, until
 
 
 def test_first_true_result_is_returned():
