@@ -96,9 +96,10 @@ def _read_if_possible(client: Client, name: str) -> Resource | None:
     if tunnel is None:
         return None
     try:
-        return tunnel.user.session.get(kube_paths.SAFE_SECRETS.one(*name.split("/")))
+        resource: Resource | None = tunnel.user.session.get(kube_paths.SAFE_SECRETS.one(*name.split("/")))
     except (ForbiddenError, UnavailableError):
         return None
+    return resource
 
 
 def _read_history(client: Client, name: str) -> History | None:
