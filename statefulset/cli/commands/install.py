@@ -51,7 +51,7 @@ PURPOSE: Final = {
 POLICY_PURPOSE: Final = {
     "raftsafe-size": "denies removing half or more of the nodes at once",
     "raftsafe-grants": "requires the store's permissions to write a SafeSecret",
-    "raftsafe-retain": "warns of a SafeSecret that its tool will delete and recreate; never denies",
+    "raftsafe-retain": "warns of a SafeSecret that its tool will delete or skip; never denies",
     "raftsafe-orphan": "keeps the secret of a SafeSecret that is deleted with --cascade=orphan",
     "raftsafe-control-workloads": "lets safe-control change only the restart annotation of a pod template",
     "raftsafe-control-pods": "lets safe-control delete only injected pods and the store's members",

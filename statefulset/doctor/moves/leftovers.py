@@ -168,6 +168,8 @@ def _reference_remedy(source: Object, reference: Reference, name: str) -> str:
 
 def _nothing_moved(scene: Scene, workloads: Sequence[Workload], kept: set[str]) -> Iterator[Finding]:
     """Fail manifests that would pass only because they do not use the store."""
+    if not workloads and any(each.kind == "SafeSecret" for each in scene.manifests):
+        return  # its workloads are deployed from another file
     if not any(each.asks for each in workloads):
         what = f'nothing would use the store: no pod template in the input has `{INJECT}: "true"`'
         yield Finding("references", "FAIL", what, "find the key for pod annotations in `helm show values CHART`")

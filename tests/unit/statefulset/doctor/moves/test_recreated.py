@@ -67,3 +67,7 @@ def test_hook_that_a_rollback_skips_is_named(events, warns):
     spec = {"sealed": {"password": "safe1.AAAA"}, "deletionPolicy": "Retain"}
     text = document("SafeSecret", "db", spec, namespace="shop", annotations={"helm.sh/hook": events})
     assert ("pre-rollback" in problems(text)) == warns
+
+
+def test_file_with_only_a_safesecret_passes():
+    assert problems(declared({}, "Retain")) == ""
