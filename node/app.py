@@ -45,12 +45,12 @@ from node.keys.kms_monitor import KmsMonitor
 from node.keys.kms_switch import KmsSwitch
 from node.keys.node_keys import FolderKeeper, NodeKeys
 from node.keys.rotator import KeyRotator
+from node.kube.census import Census
 from node.leader_duties import LeaderDuties
 from node.memory import keep_heap_trimmed
 from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.raft.upkeep import Hooks
-from node.rotations.census import Census
 from node.rotations.driver import RotationDriver
 from node.rotations.login_watch import LoginWatch
 from node.scale_to_zero import ScaleToZero

@@ -14,8 +14,8 @@ from collections.abc import Callable
 from typing import Final
 
 from node.cluster_clock import AGREE_MS, ClusterClock
+from node.kube.kube_api import ApiUnavailable, KubeApi
 from node.ticks import next_tick
-from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 log = logging.getLogger("node.clock")
 

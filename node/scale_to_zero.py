@@ -14,9 +14,9 @@ from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import urlencode
 
+from node.kube.kube_api import ApiUnavailable, KubeApi
 from node.model import kube_paths
 from node.ticks import next_tick
-from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 log = logging.getLogger("node.scale")
 

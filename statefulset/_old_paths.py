@@ -6,12 +6,7 @@ image leaves this file out. Our own source uses only the new paths: mypy finds n
 
 from __future__ import annotations
 
-import sys
-
-TYPE_CHECKING = False  # `safe --version` does not import typing
-if TYPE_CHECKING:
-    from importlib.machinery import ModuleSpec
-    from types import ModuleType
+from node.model._importer import serve_old_paths
 
 NEW_PATHS = {
     "statefulset.cli._canary_story": "statefulset.cli.rollouts._canary_story",
@@ -132,29 +127,4 @@ NEW_PATHS = {
 }
 """The present path of each moved module, by its released path."""
 
-
-class _OldPathImporter:
-    """Finds and loads the old paths. It is the last finder, so Python asks it only for a module that has no file."""
-
-    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
-        if name not in NEW_PATHS:
-            return None
-        from importlib.machinery import ModuleSpec
-
-        # This class is no subclass of importlib.abc.Loader, whose import would slow down every command.
-        return ModuleSpec(name, self)  # type: ignore[arg-type]
-
-    def create_module(self, spec: ModuleSpec) -> ModuleType:
-        from importlib import import_module
-
-        module = import_module(NEW_PATHS[spec.name])
-        spec.loader_state = module.__spec__
-        return module
-
-    def exec_module(self, module: ModuleType) -> None:
-        """Give the module its own spec back, which Python has just replaced with that of the old path."""
-        assert module.__spec__
-        module.__spec__ = module.__spec__.loader_state
-
-
-sys.meta_path.append(_OldPathImporter())
+serve_old_paths(NEW_PATHS)

@@ -25,8 +25,8 @@ from node.api import context
 from node.api.interfaces import Services
 from node.api.unix_socket import client_process
 from node.errors import Rejected, Retry
+from node.kube.reviews import Right, User
 from node.model.routes import CLUSTERS, CREATE_VALUE, GET_VALUE, AnyRoute, Need
-from node.tokens.reviews import Right, User
 from sidecar.wire import names
 
 OPTIONAL_REVIEW_TIMEOUT_SECONDS: Final = 1.0

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from node.clock import Clock
 from node.errors import UNKNOWN_OUTCOME, Rejected, Retry
-from node.tokens.reviews import User
+from node.kube.reviews import User
 from sidecar.wire import _sentences, names
 
 DEADLINE_MARGIN_SECONDS = 0.25

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS
-from node.rotations.census import Pod, names_secret
+from node.kube.census import Pod, names_secret
 
 UNNAMED: Final = "unnamed"
 """Why the canary has skipped the workload of a bystander."""

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from node.canaries.health import Listing, PodHealth
 from node.canaries.report import MAX_REPORTED_PODS, CanaryReport, Failure, WaitingPod
-from node.rotations.census import Pod
+from node.kube.census import Pod
 
 
 class ReportedFailures:

@@ -12,9 +12,9 @@ import msgspec
 
 from node.canaries.holders import MAX_HOLDERS
 from node.canaries.report import MAX_MESSAGE_CHARACTERS, MAX_REPORTED_PODS
+from node.kube.census import Pod
 from node.model._roles import Check, check_of
 from node.model.answers import Standing
-from node.rotations.census import Pod
 
 
 class Holds(msgspec.Struct, frozen=True, omit_defaults=True):

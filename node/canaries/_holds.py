@@ -24,7 +24,7 @@ from node.canaries._undo import Undo
 from node.canaries.cut_off import CutOffPods
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Admission, Rollback
 from node.canaries.startup import StartupStage, WorkloadStep, needs_restart
-from node.rotations.census import Pod
+from node.kube.census import Pod
 from node.store.canary import Wave
 
 

@@ -18,8 +18,8 @@ from node.canaries.health import PodHealth, facts_of
 from node.canaries.progress import Admission, CanaryProgress
 from node.canaries.readers import Readers
 from node.canaries.updates import is_disrupted, is_leaving
+from node.kube.census import Pod
 from node.model.answers import PausedWorkload
-from node.rotations.census import Pod
 from node.rotations.report import pod_digest
 from node.store.canary import MAX_PAUSED_PODS, pod_number
 from sidecar.wire import names

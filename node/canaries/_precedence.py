@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 
 from node.canaries._bystanders import is_bystander
 from node.canaries.replicas import Replicas
-from node.rotations.census import Pod
+from node.kube.census import Pod
 from node.store.canary import Canary, FirstPod
 from node.store.records import Record
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from node.canaries.first_pods import WorkloadView
 from node.canaries.replicas import MIN_READY_PODS, Replicas
+from node.kube.census import Pod
 from node.model._roles import Check, WorkloadFacts
 from node.model.evidence import NoFirstPod
-from node.rotations.census import Pod
 
 
 def seems_to_use(secret: str, pod: Pod) -> bool:

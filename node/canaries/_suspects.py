@@ -8,7 +8,7 @@ from typing import Final
 from node.canaries._bystanders import is_bystander
 from node.canaries.health import Listing
 from node.canaries.unhealthy import may_have_version
-from node.rotations.census import Pod, names_secret, pods_using
+from node.kube.census import Pod, names_secret, pods_using
 from node.store.records import Record
 
 RECENT_CRASH_MS: Final = 86_400_000

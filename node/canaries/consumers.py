@@ -26,6 +26,8 @@ from node.canaries.updates import is_unready
 from node.canaries.workloads import MAX_WORKLOADS, compare, read_documents
 from node.clock import Clock
 from node.delivery import policy
+from node.kube.census import Census, Pod, list_objects, probes_of, reading_of, scopes
+from node.kube.kube_api import ApiUnavailable, KubeApi
 from node.model import cut_off, kube_paths, pods, rolling_update
 from node.model._documents import Document
 from node.model._roles import decide_roles
@@ -35,9 +37,7 @@ from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import RESTARTABLE_KINDS, NoFirstPod, NotHeld
 from node.model.levels import Level
 from node.model.workloads import waits_for_unready_pods, wants_pods
-from node.rotations.census import Census, Pod, list_objects, probes_of, reading_of, scopes
 from node.store.records import Record
-from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 TIMEOUT_SECONDS: Final = 3.5
 """Shorter than the deadline of a request, so that its response can give the cause."""

@@ -18,9 +18,9 @@ from node.canaries._bystanders import is_bystander
 from node.canaries.health import Listing
 from node.canaries.progress import POD_GONE_SECONDS, PROGRESS_TIMEOUT_SECONDS, Admission, Rollback
 from node.canaries.report import CanaryReport
+from node.kube.census import Pod
 from node.model.answers import Standing
 from node.model.pods import mode_for
-from node.rotations.census import Pod
 from node.rotations.report import DIGEST_BYTES, pod_digest
 from node.store.canary import Wave, admission_index
 from node.store.records import Record

@@ -27,11 +27,11 @@ from node.committer import Committer
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import RECEIPTS_PER_TURN
 from node.errors import Retry
+from node.kube.census import Pod
 from node.model.answers import CanaryWorkload, Pause, Standing
 from node.model.field_changes import FieldChanges
 from node.model.levels import Level
 from node.raft.node import RaftNode
-from node.rotations.census import Pod
 from node.staleness import current_members
 from node.store import commands
 from node.store.canary import Wave

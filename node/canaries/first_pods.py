@@ -27,7 +27,7 @@ from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Rollback
 from node.canaries.readers import Readers
 from node.canaries.replicas import MIN_READY_PODS, Replicas
 from node.canaries.updates import UNSCHEDULED_SECONDS, Phase, is_disrupted, is_leaving, is_pending, is_unready
-from node.rotations.census import Pod
+from node.kube.census import Pod
 from node.store.canary import FirstPod
 
 CALM_SECONDS: Final = 30.0

@@ -19,10 +19,10 @@ from typing import Final, NamedTuple
 
 from node.canaries.holders import Holder
 from node.canaries.progress import MIN_WAVE_SECONDS, PROGRESS_TIMEOUT_SECONDS, Evidence
+from node.kube._health import Health
+from node.kube.census import Pod, probes_of
 from node.model.evidence import MAX_OBSERVATION_SECONDS, PodFacts
 from node.model.pods import mode_for
-from node.rotations._health import Health
-from node.rotations.census import Pod, probes_of
 from node.store.canary import admission_index
 from node.store.records import Record
 

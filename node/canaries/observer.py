@@ -18,11 +18,11 @@ from node.canaries.replicas import ReplicaReader, Replicas
 from node.canaries.workloads import WorkloadLists, Workloads, compare
 from node.clock import Clock
 from node.delivery import policy
+from node.kube.census import Census, Pod
+from node.kube.kube_api import ApiUnavailable, KubeApi
 from node.model import _control
-from node.rotations.census import Census, Pod
 from node.store.canary import Canary
 from node.store.records import Record
-from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 PAUSE_SECONDS: Final = 1.0
 """The shortest time between two lists for one canary."""

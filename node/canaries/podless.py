@@ -13,13 +13,13 @@ from typing import Any
 
 from node.canaries.workloads import MAX_WORKLOADS, is_gone
 from node.delivery import policy
+from node.kube.census import Pod, list_objects, scopes
+from node.kube.kube_api import ApiUnavailable, KubeApi
 from node.model import kube_paths
 from node.model.evidence import RESTARTABLE_KINDS
 from node.model.pods import template_requests
 from node.model.workloads import restarted_at, wants_pods
-from node.rotations.census import Pod, list_objects, scopes
 from node.store.records import Record
-from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 
 class PodlessWorkloads:

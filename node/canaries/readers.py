@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from node.canaries.health import Listing
 from node.canaries.updates import is_pending
+from node.kube.census import Pod, reading_of
 from node.model.field_changes import UNREAD, FieldChanges, Reading, unread_field
-from node.rotations.census import Pod, reading_of
 from node.store.records import Record
 
 

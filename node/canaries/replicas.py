@@ -9,15 +9,15 @@ from typing import Any, Final
 
 from node.canaries.workloads import WORKLOADS_PER_PAGE
 from node.clock import Clock
+from node.kube.census import scopes
+from node.kube.kube_api import ApiUnavailable, KubeApi
+from node.kube.object_list import ObjectList, Turns
+from node.kube.shared_lists import SharedLists
 from node.model import kube_paths, rolling_update, weight
 from node.model._documents import Document
 from node.model.evidence import NoFirstPod
 from node.model.labels import selects
 from node.model.workloads import waits_for_unready_pods
-from node.rotations.census import scopes
-from node.rotations.object_list import ObjectList, Turns
-from node.rotations.shared_lists import SharedLists
-from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 MIN_READY_PODS: Final = 2
 """One pod is evicted only if another keeps serving."""

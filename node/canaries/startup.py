@@ -34,9 +34,9 @@ from node.canaries.readers import Readers
 from node.canaries.replicas import Replicas
 from node.canaries.report import CanaryReport
 from node.canaries.updates import Phase, Update, is_leaving
+from node.kube.census import Pod
 from node.model._roles import CHECK_FAILS, Check, combined
 from node.model.evidence import PodFacts, proof_of
-from node.rotations.census import Pod
 from node.store.canary import MAX_ACCOUNTS, MAX_FIRST_PODS, Canary, FirstPod, Skipped, Wave
 from node.store.records import Record
 from node.store.rotation import NEXT

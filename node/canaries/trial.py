@@ -34,11 +34,11 @@ from node.canaries.report import CanaryReport
 from node.canaries.startup import StartupStage, WorkloadStep, needs_restart, restartable_workloads
 from node.canaries.unhealthy import UNHEALTHY, AlreadyUnhealthy
 from node.canaries.updates import Phase
+from node.kube.census import Pod
 from node.model._roles import CHECK_FAILS
 from node.model.answers import CanaryWorkload, Pause
 from node.model.evidence import SLOW_PROBES, proof_of
 from node.model.field_changes import FieldChanges
-from node.rotations.census import Pod
 from node.store.canary import MAX_SKIPPED, Skipped, Wave
 from node.store.records import Record
 

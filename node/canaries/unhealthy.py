@@ -15,8 +15,8 @@ from collections.abc import Sequence, Set
 from typing import Final
 
 from node.canaries.health import MIN_STARTUP_SECONDS, Listing
+from node.kube.census import Pod
 from node.model import _roles
-from node.rotations.census import Pod
 from node.store.canary import Skipped, admission_index
 from node.store.records import Record
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from node.canaries.health import HolderState, Listing
 from node.canaries.progress import POD_GONE_SECONDS, PROGRESS_TIMEOUT_SECONDS
-from node.rotations.census import Pod
+from node.kube.census import Pod
 from node.store.canary import Canary
 
 STALLED_SECONDS: Final = 60.0

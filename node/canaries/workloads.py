@@ -13,14 +13,14 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from node.clock import Clock
+from node.kube.census import Pod, scopes
+from node.kube.kube_api import ApiUnavailable, KubeApi
+from node.kube.object_list import ObjectList, Turns
+from node.kube.shared_lists import SharedLists
 from node.model import kube_paths, weight
 from node.model._documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from node.model.evidence import RESTARTABLE_KINDS
 from node.model.workloads import RESTARTED_AT, not_replaced, restart_mark, restarted_at, wants_pods
-from node.rotations.census import Pod, scopes
-from node.rotations.object_list import ObjectList, Turns
-from node.rotations.shared_lists import SharedLists
-from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 MAX_WORKLOADS: Final = 128
 """Workloads that are read one by one. Any others count as replacing their pods."""

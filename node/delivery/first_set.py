@@ -20,12 +20,12 @@ import msgspec
 
 from node.clock import Clock
 from node.errors import Retry
+from node.kube.kube_api import ApiUnavailable, KubeApi
 from node.model import kube_paths
 from node.model._lenient import Part, convert
 from node.model._timestamps import milliseconds
 from node.model._workload import Metadata
 from node.store.records import Record
-from node.tokens.kube_api import ApiUnavailable, KubeApi
 from node.tokens.verify import Workload
 from sidecar.wire import messages as m
 

@@ -33,8 +33,8 @@ from node.keys.kms import KmsError
 from node.keys.kms_monitor import KmsMonitor
 from node.keys.kms_plan import Observation, SecretAction, SecretContent, decide
 from node.keys.node_keys import CONCURRENT_CHANGE_MESSAGE, IdentityChange, NodeKeys
+from node.kube.kube_api import ApiUnavailable, KubeApi
 from node.model._documents import MutableDocument
-from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 log = logging.getLogger("node.identity")
 

@@ -19,9 +19,9 @@ from node.crypto.encrypted_identity import EncryptedIdentity
 from node.crypto.rings import ROOT, SERVER_CA, Rings
 from node.crypto.rootkey import RootKey
 from node.errors import Fatal
+from node.kube.kube_api import ApiUnavailable, KubeApi
 from node.model import kube_paths
 from node.model._documents import MutableDocument
-from node.tokens.kube_api import ApiUnavailable, KubeApi
 
 NAME: Final = "raftsafe-identity"
 """The name of both the Secret and the ConfigMap. `safe-control identity` (statefulset/identity) creates them."""

@@ -32,12 +32,12 @@ from node.keys.key_status import DATA, NOT_COUNTED, Backlog, KeyStatus
 from node.keys.kms_monitor import KmsMonitor
 from node.keys.node_keys import IdentityChange, Keeper, NodeKeys
 from node.keys.resealer import Resealer
+from node.kube.kube_api import ApiUnavailable
 from node.model.answers_cluster import KeyRing
 from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.store import commands
 from node.store.store import Store
-from node.tokens.kube_api import ApiUnavailable
 
 log = logging.getLogger("node.keys")
 

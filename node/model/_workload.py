@@ -15,6 +15,8 @@ from typing import Any, Final
 from node.model._lenient import Part, convert
 from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS
 
+MAX_WORKLOAD_CHARACTERS: Final = 400
+"""The longest namespace/Kind/name that a canary stores."""
 _CRON_RUN: Final = re.compile(r"(.+)-(\d{8})")
 """A CronJob names its Jobs after itself and the scheduled minute since 1970."""
 _FIRST_CRON_MINUTE: Final = 26_000_000

@@ -1,4 +1,4 @@
-"""Matches grants for reports about a secret. Delivery decides access in node/delivery/policy.py."""
+"""Matches grants for reports and pod lists. Delivery decides access in node/delivery/policy.py."""
 
 from __future__ import annotations
 

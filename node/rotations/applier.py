@@ -21,7 +21,7 @@ from typing import Final, cast, get_args
 from msgspec.structs import replace
 
 from node.delivery import policy
-from node.rotations.census import Pod
+from node.kube.census import Pod
 from node.rotations.progress import Waiting
 from node.store import overlap
 from node.store.applier import Cause

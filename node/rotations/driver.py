@@ -40,10 +40,11 @@ from node.generated.steps import (
     reissue_step,
     replace_again,
 )
+from node.kube.census import Census, Pod
+from node.kube.kube_api import ApiUnavailable
 from node.model.levels import Level
 from node.raft.node import RaftNode
 from node.rotations import _crowded, applier, turns
-from node.rotations.census import Census, Pod
 from node.rotations.former_values import FormerValues
 from node.rotations.late_pods import LatePods
 from node.rotations.progress import StepProgress, Waiting
@@ -57,7 +58,6 @@ from node.store.records import Record, Version
 from node.store.rotation import NEXT, Rotation
 from node.store.store import Store
 from node.ticks import next_tick
-from node.tokens.kube_api import ApiUnavailable
 
 log = logging.getLogger("node.rotation")
 

@@ -16,13 +16,13 @@ from typing import Final
 from node.clock import Clock
 from node.delivery import policy
 from node.delivery.hub import Hub
-from node.rotations.census import Census, Pod
+from node.kube.census import Census, Pod
+from node.kube.kube_api import ApiUnavailable
 from node.rotations.progress import MAX_CLOCK_SKEW_MS
 from node.rotations.report import StepReport, pod_digest
 from node.store.quotas import namespace_of
 from node.store.records import Record
 from node.store.store import Store
-from node.tokens.kube_api import ApiUnavailable
 
 LIST_AGAIN_SECONDS: Final = 5.0
 

@@ -14,10 +14,10 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
+from node.kube.census import Pod
 from node.model import pods
 from node.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX
 from node.model.evidence import Gap, PodFacts, proof_of
-from node.rotations.census import Pod
 from node.store.records import Record
 
 _MIN_DISTINCTIVE_BYTES: Final = 8

@@ -11,12 +11,12 @@ from msgspec.structs import replace
 
 from node.crypto.decryptor import Decryptor
 from node.crypto.primitives import NotAuthentic
+from node.kube.census import Census
+from node.kube.kube_api import ApiUnavailable
 from node.model.answers import LoginRisks
 from node.rotations import login_risks
-from node.rotations.census import Census
 from node.store.records import Record
 from node.store.store import Store
-from node.tokens.kube_api import ApiUnavailable
 
 _REFRESH_SECONDS: Final = 300.0
 _MAX_NAMED_PODS: Final = 50

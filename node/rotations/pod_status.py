@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
+from node.kube import _health
 from node.model import _pod, _timestamps
-from node.rotations import _health
 
 Object = Mapping[str, Any]
 

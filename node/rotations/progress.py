@@ -18,8 +18,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
+from node.kube.census import Pod
 from node.model import pods
-from node.rotations.census import Pod
 from node.rotations.report import NO_ROOM, StepReport, pod_digest
 from node.store.records import Record
 from node.store.rotation import MAX_HOLDUPS, Holdup

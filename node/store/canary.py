@@ -13,6 +13,7 @@ from typing import Annotated, Final, Literal, NamedTuple
 from msgspec import Meta
 from msgspec.structs import replace
 
+from node.model import _workload
 from node.model.attributes import Attributes
 from node.model.basic import Count, Millis, Name, Positive, since
 from node.model.levels import Level
@@ -43,7 +44,7 @@ MAX_SKIPPED: Final = 64
 """Skipped workloads that a record names. They have no weight, because a canary must be able to end in a full store."""
 MAX_FIRST_PODS: Final = 128
 """Workloads in which one pod goes first, and workloads that go last. Like the skipped ones, they have no weight."""
-MAX_WORKLOAD_CHARACTERS: Final = 400
+MAX_WORKLOAD_CHARACTERS: Final = _workload.MAX_WORKLOAD_CHARACTERS
 MAX_UID_CHARACTERS: Final = 64
 _GENERATED_PREFIX_CHARACTERS: Final = 58
 """Kubernetes cuts the prefix of a generated name to this length."""

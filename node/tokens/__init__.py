@@ -4,5 +4,7 @@ checks.py       assembles the parts
 verify.py       verifies a token offline, with the issuer's keys from keys.py
 revocations.py  detects revoked workload tokens; binding_watch.py watches their pods and service accounts
 authorizer.py   authenticates and authorizes users of the admin API; answer_cache.py keeps the answers
-kube_api.py     talks to the API server; api_queue.py paces the requests, and reviews.py parses the responses
+api_queue.py    paces the requests to the API server, which node/kube/ sends
 """
+
+from node import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

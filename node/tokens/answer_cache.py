@@ -13,8 +13,8 @@ from collections.abc import Awaitable, Callable, Hashable
 from typing import Final, Generic, TypeVar
 
 from node.clock import Clock
+from node.kube.kube_api import ApiUnavailable
 from node.tokens.api_queue import QueueFull
-from node.tokens.kube_api import ApiUnavailable
 
 Key = TypeVar("Key", bound=Hashable)
 Answer = TypeVar("Answer")

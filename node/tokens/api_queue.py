@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
 from node.clock import Clock
-from node.tokens.kube_api import ApiUnavailable
+from node.kube.kube_api import ApiUnavailable
 
 Answer = TypeVar("Answer")
 

@@ -18,13 +18,13 @@ from typing import Final, TypeVar
 
 from node.clock import Clock
 from node.errors import DOCS, Rejected, Retry
+from node.kube.kube_api import ApiUnavailable, KubeApi
+from node.kube.reviews import REQUEST_PREFIX, Right, Undecided, User
 from node.model import shell
 from node.model.routes import CLUSTERS
 from node.settings import MAX_TOKEN
 from node.tokens.answer_cache import AnswerCache
 from node.tokens.api_queue import ApiQueue
-from node.tokens.kube_api import ApiUnavailable, KubeApi
-from node.tokens.reviews import REQUEST_PREFIX, Right, Undecided, User
 from node.tokens.verify import Verifier
 from sidecar.wire import _sentences
 

@@ -18,8 +18,8 @@ from collections.abc import Callable, Set
 from typing import Final
 
 from node.clock import Clock
+from node.kube.kube_api import ApiUnavailable, KubeApi
 from node.ticks import next_tick
-from node.tokens.kube_api import ApiUnavailable, KubeApi
 from node.tokens.resource_watch import Presence, ResourceWatch, TooManyObjects
 from node.tokens.verify import PodBinding
 

@@ -6,12 +6,12 @@ from collections.abc import Callable
 
 from node.clock import Clock
 from node.errors import Rejected
+from node.kube.kube_api import KubeApi
 from node.settings import Settings
 from node.tokens.api_queue import ApiQueue
 from node.tokens.authorizer import Authorizer
 from node.tokens.binding_watch import BindingWatch
 from node.tokens.keys import REFRESH_INTERVAL_SECONDS, KeySet
-from node.tokens.kube_api import KubeApi
 from node.tokens.revocations import Revocations
 from node.tokens.verify import Issuers, Verifier, Workload, issuer_rejection
 from sidecar.wire import reasons

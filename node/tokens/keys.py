@@ -18,10 +18,10 @@ import aiohttp
 
 from node.clock import Clock
 from node.errors import Fatal, Retry
+from node.kube.kube_api import api_context
+from node.kube.own_token import OwnToken
 from node.settings import MAX_TOKEN
 from node.tokens.jwks import PublicKey, UnusableResponse, is_https, parse_keys
-from node.tokens.kube_api import api_context
-from node.tokens.own_token import OwnToken
 
 REFRESH_INTERVAL_SECONDS: Final = 300.0
 """The interval between refreshes, and so how long a withdrawn key stays trusted while the API server is available."""

@@ -21,11 +21,11 @@ from typing import Final, NoReturn, TypeVar
 from urllib.parse import urlencode
 
 from node.clock import Clock
+from node.kube import list_watch, metadata
+from node.kube.kube_api import ApiUnavailable, KubeApi, Throttled, TooLong
+from node.kube.list_watch import Query, error_for
+from node.kube.reviews import Malformed
 from node.model import kube_paths
-from node.tokens import list_watch, metadata
-from node.tokens.kube_api import ApiUnavailable, KubeApi, Throttled, TooLong
-from node.tokens.list_watch import Query, error_for
-from node.tokens.reviews import Malformed
 
 Result = TypeVar("Result")
 

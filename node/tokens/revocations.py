@@ -22,11 +22,11 @@ from typing import Final
 
 from node.clock import Clock
 from node.errors import Rejected, Retry
+from node.kube.kube_api import ApiUnavailable
+from node.kube.reviews import TokenReview, Undecided
 from node.tokens.api_queue import ApiQueue
-from node.tokens.kube_api import ApiUnavailable
 from node.tokens.refused import Refusal, RefusedTokens
 from node.tokens.resource_watch import Presence
-from node.tokens.reviews import TokenReview, Undecided
 from node.tokens.verify import PodBinding, Workload
 from node.tokens.watched import WatchedTokens
 

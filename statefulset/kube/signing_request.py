@@ -2,7 +2,7 @@
 
 A node never sees that certificate. But the API server records who created each CertificateSigningRequest, and nobody
 can change that. So the user creates one whose name is the hash of a token, and a node that receives the token looks up
-the creator (node/tokens/reviews.py). Nobody signs the request, and the cluster deletes it after a day.
+the creator (node/kube/reviews.py). Nobody signs the request, and the cluster deletes it after a day.
 
 https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/certificate-signing-request-v1/
 

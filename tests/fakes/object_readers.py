@@ -10,8 +10,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from node.clock import SystemClock
-from node.rotations.census import Census, list_objects
-from node.tokens.kube_api import KubeApi
+from node.kube.census import Census, list_objects
+from node.kube.kube_api import KubeApi
 from node.tokens.resource_watch import ResourceWatch
 from statefulset.doctor.egress import Destination
 from statefulset.doctor.finding import Finding

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from statefulset._old_paths import NEW_PATHS
+from node._old_paths import NEW_PATHS as NODE_PATHS
+from statefulset._old_paths import NEW_PATHS as STATEFULSET_PATHS
 
+NEW_PATHS = NODE_PATHS | STATEFULSET_PATHS
 PARENTS = sorted({path.rpartition(".")[0] for path in NEW_PATHS})
 IMPORT = "import {old}; module = {old}"
 FROM_IMPORT = "from {parent} import {name} as module"

@@ -9,9 +9,9 @@ import pytest
 
 from node.canaries import replicas, workloads
 from node.clock import SystemClock
+from node.kube.census import Census, reading_of
 from node.model import pods
 from node.model.workloads import RESTARTED_AT
-from node.rotations.census import Census, reading_of
 from statefulset.controller.restarting import plan as restart_plan
 from statefulset.kube import pod_health, pod_status, pod_summary, scheduling
 

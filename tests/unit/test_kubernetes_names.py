@@ -12,10 +12,10 @@ import yaml
 from hypothesis import example, given, settings
 from kubernetes.utils import parse_quantity as reference_quantity
 
+from node.kube import census
 from node.model import basic, kube_paths
 from node.model._lenient import convert
 from node.model._workload import Metadata
-from node.rotations import census
 from node.store.canary import FirstPod
 from sidecar.settings.environment import load
 from sidecar.wire import names

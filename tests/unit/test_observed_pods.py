@@ -8,9 +8,10 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from node.clock import SystemClock
+from node.kube import _health
+from node.kube.census import Census
 from node.model._pod import decode
-from node.rotations import _health, pod_status
-from node.rotations.census import Census
+from node.rotations import pod_status
 from statefulset.advice import unrequested
 from statefulset.doctor.moves import charges
 from statefulset.kube import pod_health

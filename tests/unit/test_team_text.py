@@ -17,9 +17,9 @@ from hypothesis import strategies as st
 from kubernetes.client.rest import RESTResponse
 from urllib3 import HTTPResponse
 
+from node.kube.census import Census, reading_of
 from node.model import pods, shell
 from node.model.answers import Secret, Sidecar
-from node.rotations.census import Census, reading_of
 from sidecar.settings.notify_rule import RESTART_DUE
 from statefulset.advice import unrequested
 from statefulset.client.errors import ClientError

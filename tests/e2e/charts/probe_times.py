@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from node.canaries.health import STATUS_DELAY_SECONDS
+from node.kube import _health
 from node.model._pod import decode
-from node.rotations import _health
 from statefulset import VERSION
 from statefulset.manifests import NODE_IMAGE
 

@@ -22,10 +22,10 @@ from node.backup import header
 from node.committer import AuditEvent, Committer
 from node.delivery import policy
 from node.errors import Rejected
+from node.kube.reviews import User
 from node.model import requests, routes
 from node.store import commands
 from node.store.store import Store
-from node.tokens.reviews import User
 
 from ...unit.node.api.rig import ADMIN, Node
 

@@ -10,8 +10,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from statefulset._old_paths import NEW_PATHS
-
+from ...fakes.old_imports import NEW_PATHS
 from ...process.upgrade import builds
 from .compare import breaks
 

@@ -24,6 +24,7 @@ def breaks(old: Path, new: Path, packages: Sequence[str], new_paths: Mapping[str
     for before, after in zip(_load(old, packages), _load(new, packages), strict=True):
         _add_old_paths(after, new_paths or {})
         breakages = griffe.find_breaking_changes(before, after)
+        breakages = (breakage for breakage in breakages if not _is_moved_base(breakage, new_paths or {}))
         found.update(_describe(breakage) for breakage in breakages if breakage.kind.name not in _CHANGED_VALUES)
         found.update(_changed_tuples(before, after))
     return sorted(found)
@@ -40,6 +41,15 @@ def _add_old_paths(package: griffe.Object | griffe.Alias, new_paths: Mapping[str
     for old_path, new_path in new_paths.items():
         parent, _, name = old_path.rpartition(".")
         modules[parent].members[name] = modules[new_path]
+
+
+def _is_moved_base(breakage: griffe.Breakage, new_paths: Mapping[str, str]) -> bool:
+    """Return whether a class still has its base, in a moved module. griffe compares only the paths of bases."""
+    if breakage.kind.name != "CLASS_REMOVED_BASE":
+        return False
+    [base] = breakage.old_value
+    module, _, name = base.canonical_path.rpartition(".")
+    return module in new_paths and f"{new_paths[module]}.{name}" in {each.canonical_path for each in breakage.obj.bases}
 
 
 def _describe(breakage: griffe.Breakage) -> str:

@@ -132,6 +132,12 @@ def test_named_tuple_with_a_moved_field_is_reported_for_calls_too(compare):
     ("old", "new", "expected"),
     [
         (F, F, []),
+        ("class A: pass\nclass B(A): pass", "class A: pass\nclass B(A): pass", []),
+        (
+            "class A: pass\nclass B(A): pass",
+            "class A: pass\nclass B: pass",
+            ["shop.room.moved.B: Base class was removed"],
+        ),
         (F, "", ["shop.m.f: Public object was removed"]),
         (F, "def f(a, b): pass", ["shop.room.moved.f(b): Parameter was added as required"]),
         (PAIR, TRIPLE, ["shop.m.Pair: Unpacked as (a, b), and now unpacks as (a, b, c)"]),

@@ -7,9 +7,9 @@ import contextlib
 
 from node.canaries.workloads import WorkloadLists
 from node.clock import SystemClock
-from node.rotations.census import Pod
-from node.rotations.object_list import ObjectList, Turns
-from node.tokens.kube_api import KubeApi
+from node.kube.census import Pod
+from node.kube.kube_api import KubeApi
+from node.kube.object_list import ObjectList, Turns
 
 from .control_plane import control_plane
 

@@ -20,8 +20,8 @@ from node.crypto.identity import create_identity, load
 from node.keys.identity_keeper import NAME, IdentityKeeper
 from node.keys.identity_secret import configmap_data, secret_data
 from node.keys.node_keys import NodeKeys
+from node.kube.kube_api import KubeApi
 from node.model import routes
-from node.tokens.kube_api import KubeApi
 from statefulset.identity.start import IdentityInstaller
 from statefulset.injector.patch import INJECTED
 from statefulset.kube.objects import Objects

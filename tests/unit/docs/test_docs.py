@@ -9,8 +9,8 @@ import pytest
 
 from node.store.levels import RELEASES
 from statefulset import VERSION
-from statefulset._old_paths import NEW_PATHS
 
+from ...fakes.old_imports import NEW_PATHS
 from .manual import (
     FENCE,
     LINK,

@@ -10,7 +10,7 @@ import pytest
 
 from node.clock_watch import ClockWatch
 from node.cluster_clock import PEER_TIME_TTL_SECONDS, ClusterClock, overruled
-from node.tokens.kube_api import ApiUnavailable
+from node.kube.kube_api import ApiUnavailable
 
 HOUR = 3_600_000
 TRUE = 1_800_000_000_000

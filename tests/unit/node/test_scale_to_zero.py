@@ -6,8 +6,8 @@ import threading
 
 import pytest
 
+from node.kube.kube_api import KubeApi
 from node.scale_to_zero import ScaleToZero
-from node.tokens.kube_api import KubeApi
 from statefulset.installation import NODE_LABELS, STATEFULSET, pod_names
 
 from ...fakes.node_rights import NAMESPACE, Api

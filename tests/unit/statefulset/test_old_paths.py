@@ -10,9 +10,8 @@ import sys
 
 import pytest
 
-from statefulset._old_paths import NEW_PATHS
-
 from ...fakes import old_imports
+from ...fakes.old_imports import NEW_PATHS
 from ...lab.images import PACKAGES
 from ...process.upgrade import builds
 from ..docs.manual import ROOT
@@ -59,7 +58,7 @@ def test_every_module_of_the_last_release_is_a_file_or_in_the_table() -> None:
 def old_paths_in(text: str) -> set[str]:
     """Find the old paths in any text, whether they are written with dots or with slashes."""
     found = set()
-    for name in re.findall(r"statefulset(?:[./]\w+)+", text):
+    for name in re.findall(r"(?:node|statefulset)(?:[./]\w+)+", text):
         parts = re.split(r"[./]", name)
         found.update(".".join(parts[: end + 1]) for end in range(len(parts)))
     return found & NEW_PATHS.keys()
@@ -98,5 +97,5 @@ def test_our_source_uses_no_old_path() -> None:
             uses[str(name)] = old_paths_in_module(path.read_text("utf-8"), ".".join(name.parent.parts))
         elif "__pycache__" not in name.parts:
             uses[str(name)] = old_paths_in(path.read_text("utf-8", errors="replace"))
-    assert uses.pop("statefulset/_old_paths.py") == NEW_PATHS.keys()
+    assert uses.pop("node/_old_paths.py") | uses.pop("statefulset/_old_paths.py") == NEW_PATHS.keys()
     assert {name: paths for name, paths in uses.items() if paths} == {}

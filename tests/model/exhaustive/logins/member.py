@@ -22,10 +22,10 @@ from node.delivery.connection import Limits
 from node.delivery.greeter import HelloCheck
 from node.delivery.hub import Hub
 from node.editor import build_undo
-from node.rotations.census import Census
+from node.kube.census import Census
+from node.kube.reviews import User
 from node.rotations.driver import RotationDriver
 from node.store.store import Store
-from node.tokens.reviews import User
 
 from ....unit.node.api.rig import ADMIN, Connected, Node, OneMember
 from ..world import NAME

@@ -31,6 +31,7 @@ from node.delivery.receipts import Receipt
 from node.delivery.rollout import concerns, is_listed, standing_of
 from node.errors import Rejected, Retry
 from node.histogram import Histogram
+from node.kube.reviews import Right, User
 from node.model.answers import Standing
 from node.model.answers_cluster import Disk, Key, KeyRing
 from node.raft.status import RaftStatus
@@ -39,7 +40,6 @@ from node.store import commands
 from node.store.command_bytes import encode
 from node.store.levels import NEWEST, RELEASES
 from node.store.store import Store
-from node.tokens.reviews import Right, User
 
 from ....fakes.stores import new_store
 

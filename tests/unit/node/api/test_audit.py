@@ -13,7 +13,7 @@ from node.api import audit
 from node.api.context import RequestContext
 from node.audit import audit_log as shared
 from node.audit.quota import MAX_LINES_PER_WINDOW, WINDOW_SECONDS
-from node.tokens.reviews import User
+from node.kube.reviews import User
 
 from ....fakes.manual_clock import ManualClock
 

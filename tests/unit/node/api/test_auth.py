@@ -12,10 +12,10 @@ from msgspec.structs import replace
 
 from node.api import auth, context, privacy
 from node.errors import Rejected, Retry
+from node.kube.reviews import Right
 from node.model import routes
 from node.model.answers import HIDDEN
 from node.model.routes import ROUTES
-from node.tokens.reviews import Right
 
 ROOT = Path(__file__).parents[4]
 CALLS = [

@@ -10,8 +10,8 @@ import pytest
 from node.api import limits
 from node.api.limits import MAX_BUCKETS, ConcurrencyQuota, RateLimits
 from node.errors import Retry
+from node.kube.reviews import User
 from node.model.requests import MAX_BODY_BYTES
-from node.tokens.reviews import User
 
 from ....fakes.manual_clock import ManualClock
 from ....waiting import eventually

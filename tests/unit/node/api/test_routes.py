@@ -15,9 +15,9 @@ from node.api.limits import RequestLimits
 from node.api.middleware import UNKNOWN_ROUTE, router
 from node.api.openapi import document
 from node.backup.header import RECOVERY_KEY
+from node.kube.reviews import Right
 from node.model import routes
 from node.model.routes import BY_ACTION, GET_VALUE, LIST_SIDECARS, ROUTES, UPDATE_GRANT, Need, Route
-from node.tokens.reviews import Right
 
 DOCUMENT = document()
 EVERY = pytest.mark.parametrize("route", ROUTES, ids=lambda route: route.action)

@@ -17,10 +17,10 @@ from node.canaries.observer import PodObserver
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import standing_of
 from node.delivery.subscriber import Subscriber, Subscription
+from node.kube.kube_api import ApiUnavailable
 from node.store import commands as c
 from node.store.levels import NEWEST
 from node.store.records import Record
-from node.tokens.kube_api import ApiUnavailable
 from sidecar.wire import messages as m
 from sidecar.wire import names
 

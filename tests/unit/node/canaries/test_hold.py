@@ -14,9 +14,9 @@ from node.canaries.health import Listing
 from node.canaries.holders import Holdings
 from node.canaries.report import build_report
 from node.canaries.trial import Trial
+from node.kube.census import Census
 from node.model.answers import blamed_namespace
 from node.model.levels import Level
-from node.rotations.census import Census
 from node.store import commands, snapshot
 from node.store.rotation import NEXT, PREVIOUS, Rotation
 from node.store.store import Store

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from node.api import views
+from node.kube import _health
 from node.model._pod import decode
-from node.rotations import _health
 
 from .cluster import Cluster, Pod
 

@@ -14,8 +14,8 @@ from node.canaries.progress import NO_POD_SECONDS, PROGRESS_TIMEOUT_SECONDS, Adm
 from node.canaries.report import build_report
 from node.canaries.startup import STALLED_SECONDS
 from node.canaries.trial import Trial
+from node.kube.census import Census
 from node.model.levels import Level
-from node.rotations.census import Census
 from node.store.canary import OVER
 from node.store.records import Record
 from node.store.rotation import NEXT, PREVIOUS, Rotation

@@ -12,7 +12,7 @@ import pytest
 from node.delivery import policy
 from node.delivery.first_set import FirstSet, Newcomers
 from node.errors import Retry
-from node.tokens.kube_api import ApiUnavailable
+from node.kube.kube_api import ApiUnavailable
 from node.tokens.verify import Workload as Identity
 from sidecar.wire import messages as m
 

@@ -9,7 +9,7 @@ from node.clock import SystemClock
 from node.crypto.identity import create_identity
 from node.keys.identity_keeper import NAME, IdentityKeeper
 from node.keys.node_keys import NodeKeys
-from node.tokens.kube_api import KubeApi
+from node.kube.kube_api import KubeApi
 from statefulset import manifests
 
 from ....fakes.apiserver import ApiServer

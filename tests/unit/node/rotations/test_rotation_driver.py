@@ -13,8 +13,9 @@ import pytest
 from msgspec.structs import replace
 
 from node.generated.steps import next_step
+from node.kube import census
 from node.model.attributes import KEPT, NONE
-from node.rotations import census, driver
+from node.rotations import driver
 from node.store import commands as c
 from node.store.rotation import Rotation
 from statefulset.dev import reviews

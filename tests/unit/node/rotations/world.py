@@ -20,8 +20,9 @@ from node.delivery.hub import Hub
 from node.delivery.subscriber import Subscription
 from node.errors import Retry
 from node.generated.steps import next_step, replace_now
+from node.kube import census
 from node.model.attributes import KEPT, NONE
-from node.rotations import census, driver
+from node.rotations import driver
 from node.store import commands as c
 from node.store.command_bytes import encode
 from node.store.levels import NEWEST, RELEASES

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from node.tokens.kube_api import ApiUnavailable
-from node.tokens.reviews import TokenReview, Undecided, User
+from node.kube.kube_api import ApiUnavailable
+from node.kube.reviews import TokenReview, Undecided, User
 from node.tokens.verify import Workload
 
 NAME = "system:serviceaccount:shop:web"

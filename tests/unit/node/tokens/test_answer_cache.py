@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
+from node.kube.kube_api import ApiUnavailable
 from node.tokens.answer_cache import AnswerCache
-from node.tokens.kube_api import ApiUnavailable
 
 
 class Server:

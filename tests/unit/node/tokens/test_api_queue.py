@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
+from node.kube.kube_api import ApiUnavailable
 from node.tokens.api_queue import INITIAL_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS, MAX_QUEUED_PER_TEAM, ApiQueue
-from node.tokens.kube_api import ApiUnavailable
 
 
 def queue(clock, **more):

@@ -9,11 +9,11 @@ import json
 import pytest
 
 from node.errors import Rejected, Retry
-from node.tokens import reviews
+from node.kube import reviews
+from node.kube.kube_api import ApiUnavailable, KubeApi
+from node.kube.reviews import Right, TokenReview, User
 from node.tokens.api_queue import ApiQueue
 from node.tokens.authorizer import UNKNOWN_TOKEN_BURST, Authorizer
-from node.tokens.kube_api import ApiUnavailable, KubeApi
-from node.tokens.reviews import Right, TokenReview, User
 from node.tokens.verify import Issuers, Verifier, parse_unverified
 
 from ....fakes.virtual_time import use_virtual_time

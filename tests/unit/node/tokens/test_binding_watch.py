@@ -12,10 +12,10 @@ import pytest
 
 from node.clock import SystemClock
 from node.errors import Rejected, Retry
+from node.kube.kube_api import KubeApi
 from node.tokens import binding_watch, resource_watch
 from node.tokens.binding_watch import MAX_OBJECTS_PER_STREAM, MIN_STREAMS, BindingWatch, WatchState
 from node.tokens.checks import TokenChecks
-from node.tokens.kube_api import KubeApi
 from node.tokens.resource_watch import Presence
 from node.tokens.verify import PodBinding
 from statefulset.dev.issuer import NODE_TOKEN

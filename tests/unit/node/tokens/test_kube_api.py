@@ -10,10 +10,10 @@ import pytest
 import trustme
 from aiohttp import web
 
-from node.tokens import kube_api as module
-from node.tokens import reviews
-from node.tokens.kube_api import ApiUnavailable, KubeApi
-from node.tokens.reviews import Right, User
+from node.kube import kube_api as module
+from node.kube import reviews
+from node.kube.kube_api import ApiUnavailable, KubeApi
+from node.kube.reviews import Right, User
 from statefulset.dev import reviews as dev_reviews
 from statefulset.dev.issuer import NODE_TOKEN
 

@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
-from node.tokens.kube_api import ApiUnavailable
+from node.kube.kube_api import ApiUnavailable
 from node.tokens.resource_watch import LATE_SECONDS, WATCH_SECONDS, Presence, ResourceWatch
 from statefulset.dev.metadata import MetadataStore
 

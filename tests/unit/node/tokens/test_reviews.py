@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from node.tokens import reviews
-from node.tokens.reviews import Malformed, Right, TokenReview, Undecided, User
+from node.kube import reviews
+from node.kube.reviews import Malformed, Right, TokenReview, Undecided, User
 
 ALICE = {"username": "alice", "uid": "u", "groups": ["b", "a"], "extra": {"scopes": ["x", "y"], "more": []}}
 

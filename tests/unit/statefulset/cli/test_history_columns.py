@@ -5,8 +5,8 @@ import json
 import pytest
 from msgspec import UNSET
 
+from node.kube.reviews import User
 from node.model.answers import Author, FieldChanges, Version
-from node.tokens.reviews import User
 from statefulset.cli._history_columns import describe_author, describe_changes
 
 from .node_view import NAME, kubernetes

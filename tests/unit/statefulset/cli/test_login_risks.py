@@ -11,7 +11,7 @@ from urllib.parse import quote, quote_plus
 import pytest
 
 from node.api.metrics import Metrics
-from node.rotations.census import Census
+from node.kube.census import Census
 from node.rotations.login_risks import embedding_fields, suspected_fields
 from node.rotations.login_watch import LoginWatch
 from statefulset.client.connection import Connection

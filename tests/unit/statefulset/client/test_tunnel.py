@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from node.errors import Rejected
-from node.tokens import reviews
-from node.tokens.reviews import User
+from node.kube import reviews
+from node.kube.reviews import User
 from statefulset.kube.kubeconfig import KubeconfigUser
 
 from ....fakes import streams

@@ -6,8 +6,8 @@ import tracemalloc
 
 import pytest
 
+from node.kube.kube_api import ApiUnavailable
 from node.model import paging
-from node.tokens.kube_api import ApiUnavailable
 from statefulset.controller import trouble
 from statefulset.controller.restarting import plan as restart_plan
 from statefulset.doctor.gathering import pods as gather_pods

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from node.tokens.kube_api import KubeApi
-from node.tokens.reviews import User
+from node.kube.kube_api import KubeApi
+from node.kube.reviews import User
 from statefulset import manifests
 from statefulset.kube import signing_request
 from statefulset.kube.errors import ForbiddenError

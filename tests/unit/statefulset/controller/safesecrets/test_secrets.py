@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from node.generated.steps import next_step
+from node.kube.reviews import User
 from node.model.attributes import KEPT
 from node.model.levels import Level
 from node.store import commands
 from node.store.command_bytes import encode
-from node.tokens.reviews import User
 from statefulset.cli.commands.seal import manifest
 from statefulset.cli.sealing import seal
 from statefulset.controller.safesecrets.secrets import POLL_SECONDS, RESYNC_SECONDS, SecretReconciler

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from node.tokens.kube_api import _describe_error_status
+from node.kube.kube_api import _describe_error_status
 from statefulset.client.retries import Failure
 from statefulset.controller.api_access import SERVER_UNTRUSTED, TOKEN_REJECTED
 from statefulset.controller.replacement.facts import Member

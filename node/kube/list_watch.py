@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
+from node.kube.kube_api import ApiUnavailable, Throttled, TooLong
 from node.model import paging
-from node.tokens.kube_api import ApiUnavailable, Throttled, TooLong
 
 MAX_PAGE_BYTES: Final = 32 << 20
 """The size limit of a page with one object. For other pages, see max_bytes()."""

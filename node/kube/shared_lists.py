@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Final, Generic, TypeVar
 
 from node.clock import Clock
-from node.rotations.object_list import ObjectList, Turns
+from node.kube.object_list import ObjectList, Turns
 
 KEEP_LIST_SECONDS: Final = 180.0
 """How long an unused list is kept. It exceeds the longest pause of a canary or a rotation."""

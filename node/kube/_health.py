@@ -6,11 +6,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from node.kube import _probes
 from node.model import weight
 from node.model._pod import Container, ContainerStatus, Pod, Status, Terminated
 from node.model._timestamps import milliseconds
 from node.model.evidence import MAX_OBSERVATION_SECONDS
-from node.rotations import _probes
 from sidecar.settings.notify_rule import RECHECK_SECONDS, VerifyRule, parse_verify
 
 CRASH_LOOP_MS: Final = 600_000

@@ -19,10 +19,10 @@ from urllib.parse import urlencode
 import msgspec
 
 from node.clock import Clock
+from node.kube import list_watch, metadata
+from node.kube.kube_api import REQUEST_TIMEOUT_SECONDS, ApiUnavailable, KubeApi, Throttled, raise_if_throttled
+from node.kube.list_watch import Query, error_for
 from node.model import kube_paths, paging
-from node.tokens import list_watch, metadata
-from node.tokens.kube_api import REQUEST_TIMEOUT_SECONDS, ApiUnavailable, KubeApi, Throttled, raise_if_throttled
-from node.tokens.list_watch import Query, error_for
 
 MAX_PAGE_BYTES: Final = list_watch.MAX_PAGE_BYTES
 MAX_RELISTED_OBJECTS: Final = 20

@@ -17,10 +17,10 @@ from typing import Any, Final, TypeVar
 import aiohttp
 
 from node.errors import NODE_TOKEN_REJECTED
+from node.kube import reviews
+from node.kube.own_token import OwnToken
+from node.kube.reviews import Right, TokenReview, User
 from node.settings import MAX_TOKEN
-from node.tokens import reviews
-from node.tokens.own_token import OwnToken
-from node.tokens.reviews import Right, TokenReview, User
 from sidecar.wire import _sentences
 
 Answer = TypeVar("Answer")
@@ -29,7 +29,7 @@ REQUEST_TIMEOUT_SECONDS: Final = 3.0
 """The timeout of one request. The API server answers a review from memory in a few milliseconds."""
 MAX_CONNECTIONS: Final = 96
 """The size of the connection pool. It covers the concurrency of the review queues (see ApiQueue), and the watches of
-canaries and rotations (see node/rotations/object_list.py)."""
+canaries and rotations (see node/kube/object_list.py)."""
 MAX_RESPONSE_BYTES: Final = 1 << 20
 """The default size limit of a response. A review repeats the request, and may list thousands of groups."""
 

@@ -6,23 +6,21 @@ import functools
 import logging
 import re
 from collections.abc import Callable, Iterable, Mapping, Set
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from node.clock import Clock
-from node.delivery import policy
 from node.errors import describe_unexpected
+from node.kube import _health, object_list
+from node.kube._probes import ProbeTimes
+from node.kube.kube_api import KubeApi
+from node.kube.object_list import ObjectList, Turns, path_of
+from node.kube.shared_lists import SharedLists
 from node.model import _pod, field_reads, kube_paths, pods, weight
-from node.model._workload import Metadata, Workload
+from node.model._workload import MAX_WORKLOAD_CHARACTERS, Metadata, Workload
 from node.model.evidence import JOB_KINDS
 from node.model.field_changes import Reading
+from node.model.grants import cover
 from node.model.workloads import RESTARTED_AT, restart_mark
-from node.rotations import _health, object_list
-from node.rotations._probes import ProbeTimes
-from node.rotations.object_list import ObjectList, Turns, path_of
-from node.rotations.shared_lists import SharedLists
-from node.store.canary import MAX_WORKLOAD_CHARACTERS
-from node.store.records import Record
-from node.tokens.kube_api import KubeApi
 
 log = logging.getLogger("node.rotation")
 
@@ -36,6 +34,16 @@ _OTHER_SECRETS: Final = "(others)"
 Item = TypeVar("Item")
 Scope = tuple[str, str]
 """A namespace and a service account; either may be *."""
+
+
+class _Secret(Protocol):
+    """What the census needs of a secret's record."""
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def grants(self) -> Iterable[str]: ...
 
 
 class Pod(NamedTuple):
@@ -172,10 +180,10 @@ def scopes(grants: Iterable[str]) -> list[Scope]:
     return sorted(accounts.items())
 
 
-def pods_using(record: Record, listed: Iterable[Pod]) -> list[Pod]:
+def pods_using(record: _Secret, listed: Iterable[Pod]) -> list[Pod]:
     """Return the pods that are granted the secret and request it, each once."""
     grants = frozenset(record.grants)
-    granted = (pod for pod in listed if policy.is_granted(grants, pod.namespace, pod.serviceaccount))
+    granted = (pod for pod in listed if cover(grants, pod.account))
     return list({pod.key: pod for pod in granted if pods.mode_for(pod.sidecars, record.name)}.values())
 
 
@@ -223,7 +231,7 @@ class Census:
         new_list = functools.partial(self._new_list, self._parse_to_keep)
         self._lists = SharedLists(new_list, clock, self.turns, keeps_lists=keeps_lists)
 
-    async def of(self, record: Record, *, with_unscheduled: bool = False) -> list[Pod]:
+    async def of(self, record: _Secret, *, with_unscheduled: bool = False) -> list[Pod]:
         """Return the pods that use the secret, as of a time after this call. Raises ApiUnavailable."""
         listed = await self._lists.items(scopes(record.grants))
         using = pods_using(record, listed)

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.tokens.metadata import EventParser, parse_page
-from node.tokens.reviews import Malformed
+from node.kube.metadata import EventParser, parse_page
+from node.kube.reviews import Malformed
 
 SENSITIVE = "hunter2"
 
