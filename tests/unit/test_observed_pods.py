@@ -142,7 +142,7 @@ def test_only_a_canary_counts_a_lack_of_memory_as_a_crash(reason, is_reported):
 def test_the_released_tuple_has_the_same_health():
     pod = decode(running_pod())
     status, health = pod_status.parse(running_pod()), _health.of(pod, _health.probe_times(pod))
-    assert _health.Health(*status, is_sidecar_down=True) == health
+    assert _health.Health(*status, is_sidecar_down=True, passes_own_probes=True) == health
     assert (status.is_sidecar_down, status.is_up, status.is_disrupted) == (True, True, False)
     assert [status.is_stable(health.looping_until_ms + more) for more in (-1, 0)] == [False, True]
     assert not pod_status.PodStatus().is_sidecar_down
