@@ -9,6 +9,7 @@ from __future__ import annotations
 from node.model._importer import serve_old_paths
 
 NEW_PATHS = {
+    "node.canaries.holders": "node.canaries.recipients",
     "node.rotations._health": "node.kube._health",
     "node.rotations._probes": "node.kube._probes",
     "node.rotations.census": "node.kube.census",

@@ -304,7 +304,7 @@ class Editor:
     def _unreleased_settled(self, record: Record, trial: Attributes) -> Fields:
         """Return the fields of the settled version if that may still wait for the applier; otherwise no fields."""
         settled = record.settled()
-        return self.decrypt(settled) if record.is_held and _may_run_beside(settled, trial, self._now_ms) else {}
+        return self.decrypt(settled) if record.awaits_applier and _may_run_beside(settled, trial, self._now_ms) else {}
 
     def _was_withdrawn_unrecorded(self, record: Record) -> bool:
         """Return whether a wait that began below level EVIDENCE is for a version that drops the released login."""

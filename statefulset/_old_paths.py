@@ -42,7 +42,7 @@ NEW_PATHS = {
     "statefulset.client.evidence": "statefulset.rollouts.evidence",
     "statefulset.client.gather_census": "statefulset.rollouts.gather_census",
     "statefulset.client.gather_crashes": "statefulset.rollouts.gather_crashes",
-    "statefulset.client.holders": "statefulset.rollouts.holders",
+    "statefulset.client.holders": "statefulset.rollouts.version_usage",
     "statefulset.client.hung_pods": "statefulset.rollouts.hung_pods",
     "statefulset.client.kept_values": "statefulset.rollouts.kept_values",
     "statefulset.client.near_misses": "statefulset.advice.near_misses",
@@ -124,6 +124,7 @@ NEW_PATHS = {
     "statefulset.injector.policies": "statefulset.injector.serving.policies",
     "statefulset.injector.resources": "statefulset.injector.sizing.resources",
     "statefulset.injector.server": "statefulset.injector.serving.server",
+    "statefulset.rollouts.holders": "statefulset.rollouts.version_usage",
 }
 """The present path of each moved module, by its released path."""
 

@@ -196,7 +196,7 @@ class RestoreCommands:
             return True
         # Neither a wait that began below level EVIDENCE nor a store that has released nothing has recorded it.
         is_replaced_here = recreated is not None and _has_own_values(recreated) and self._is_within_window(put)
-        is_unrecorded = is_replaced_here or (kept is None and saved.saved.is_held)
+        is_unrecorded = is_replaced_here or (kept is None and saved.saved.awaits_applier)
         return is_unrecorded and overlap.drops_login(released, had.fields, put.attributes, content.fields)
 
     def _is_within_window(self, put: commands.Put) -> bool:

@@ -45,7 +45,7 @@ async def get(api: AdminApi, call: Call[Nothing, GetQuery]) -> Secret:
     record = api.get_record(call.name, include_deleted=True)
     context.current().version = record.version
     secret = (await privacy.filter_for(api.services, [record])).secret(record, api.services.clock.wall_ms())
-    if secret.applying and record.is_held:
+    if secret.applying and record.awaits_applier:
         api.limits.charge(record.weight // COMPARED_BYTES_PER_UNIT)
         if verdicts.keeps_released_login(api, record):
             secret = replace(secret, applying=replace(secret.applying, keeps_login=True))

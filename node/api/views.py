@@ -60,8 +60,8 @@ def applying(record: Record, wall_ms: int) -> answers.Applying | UnsetType:
         cause = "provisional"
     if (applier := record.attributes.applier) and not grants.cover(record.grants, applier):
         cause = "not_granted"
-    gets_nothing = record.is_held and not record.released().is_valid(wall_ms)
-    trial = record.released_trial() if record.is_held else None
+    gets_nothing = record.awaits_applier and not record.released().is_valid(wall_ms)
+    trial = record.released_trial() if record.awaits_applier else None
     tried = trial.version if trial and trial.version > waiting.released and overlap.is_live(trial, wall_ms) else UNSET
     return answers.Applying(
         released=0 if gets_nothing else waiting.released, since_ms=waiting.since_ms, cause=cause, tried=tried

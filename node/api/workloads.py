@@ -83,7 +83,7 @@ def _with_ended_logins(api: AdminApi, record: Record, pods: list[Standing]) -> l
 
 def _with_window_detail(record: Record, pods: list[Standing], wall_ms: int) -> list[Standing]:
     """Explain why the applier's pods keep an older version. They get no `reason`, because they have what is due."""
-    if not record.is_held or record.for_applier(wall_ms).version >= record.settled().version:
+    if not record.awaits_applier or record.for_applier(wall_ms).version >= record.settled().version:
         return pods
 
     def is_kept_back(pod: Standing) -> bool:

@@ -64,7 +64,7 @@ def prepare_entry(record: Record, made_ms: int) -> BackupEntry | None:
         notes.append(f"version {record.version} was in a canary: a restore holds it back, and {pods}")
         if record.attributes.applier and record.released_trial() is not None:
             notes.append("logins in the canary's pods fail from when the applier ends its values until they reload")
-    if settled is not None and record.is_held and 0 < (released := record.released().version) < settled.version:
+    if settled is not None and record.awaits_applier and 0 < (released := record.released().version) < settled.version:
         notes.append(
             f"version {settled.version} was waiting for the applier, and waits again in a new store; the value of "
             f"version {released}, which applications had, is restored too"

@@ -6,7 +6,7 @@ store continues from the last one.
 
     driver.py     runs on every node: sends the reports, and on the leader commits each step
     _commands.py  turns a step into a command, an audit event and a log line
-    report.py     builds one node's report; holders.py finds the pods that have the version on trial
+    report.py     builds one node's report; recipients.py finds the pods that have the version on trial
     observer.py   lists pods and workloads in Kubernetes; health.py judges the pods by their status
     trial.py      joins the reports with that status; progress.py admits the next wave, or undoes the canary
     _stage.py     names the stages; _role_facts.py supplies what node/model/_roles.py needs for each workload's role
@@ -18,6 +18,8 @@ store continues from the last one.
     _pause.py     keeps a paused canary at its first pods; _precedence.py decides which of two canaries waits
     _waiting.py   says which workloads a canary waits for
     _suspects.py  finds what else may have caused the failure for which a version is undone
-    cut_off.py    holds a canary for a pod without a connection; podless.py finds workloads whose pod is to come
+    cut_off.py    delays a canary for a pod without a connection; podless.py finds workloads whose pod is to come
     consumers.py  tells users how the workloads of a secret are configured
 """
+
+from node import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable
 
 import msgspec
 
-from node.canaries.holders import MAX_HOLDERS
+from node.canaries.recipients import MAX_RECIPIENTS
 from node.canaries.report import MAX_MESSAGE_CHARACTERS, MAX_REPORTED_PODS
 from node.kube.census import Pod
 from node.model._roles import Check, check_of
@@ -31,7 +31,7 @@ class Holds(msgspec.Struct, frozen=True, omit_defaults=True):
 def announcement(standings: Collection[Standing]) -> object:
     """Return what a node announces about its connected pods."""
     held = [pod for pod in standings if pod.held_version][:MAX_REPORTED_PODS]
-    holding = [pod for pod in standings if pod.holds][:MAX_HOLDERS]
+    holding = [pod for pod in standings if pod.holds][:MAX_RECIPIENTS]
     own = Holds(
         can_hold=any(pod.holds and pod.tries_at_startup and not pod.outside_canary for pod in standings),
         answers={f"{pod.namespace}/{pod.pod}": pod.held[:MAX_MESSAGE_CHARACTERS] for pod in held},

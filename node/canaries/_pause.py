@@ -125,7 +125,7 @@ class PausedWave:
         if not seen.may_widen_pause or seen.listing.error:
             return []
         taken = {_place_of(pod) for pod in self._listed_members}
-        taken.update(first.workload for first in seen.canary.first_pods if first.holds_place)
+        taken.update(first.workload for first in seen.canary.first_pods if first.keeps_place)
         candidates = [pod for pod in self._staying.values() if _place_of(pod) not in taken and self._can_join(pod)]
         # The newest pod is the most likely to outlast a deployment.
         candidates.sort(key=lambda pod: (-pod.created_ms, pod.name))

@@ -66,7 +66,7 @@ def _order(secret: str, canary: Canary) -> tuple[bool, int, str]:
 def _waits_for(canary: Canary, first: FirstPod, replicas: Replicas | None) -> bool:
     """Return whether a canary waits for the first pod of one that comes before it."""
     if canary.is_paused:
-        return first.holds_place
+        return first.keeps_place
     # A deployment tool may be waiting, so spare only a pod that the other canary would need a successor for. It needs
     # none for a verified single replica (first_pods.py).
     has_one_replica = replicas is not None and replicas.desired == 1

@@ -11,7 +11,7 @@ from typing import Final
 
 from node.canaries._role_facts import facts_of
 from node.canaries.first_pods import MAX_STEPS, FirstPodWatch, WorkloadView, open_vacancy
-from node.canaries.health import HolderState
+from node.canaries.health import RecipientState
 from node.canaries.progress import Rollback
 from node.canaries.replicas import MIN_READY_PODS
 from node.canaries.updates import Phase, Update, is_leaving
@@ -76,10 +76,10 @@ class Vacancies:
     def are_ready(self, canary: Canary) -> bool:
         """Return whether each first pod that has been asked for is Ready with the version."""
         for first in canary.first_pods:
-            if not first.holds_place:
+            if not first.keeps_place:
                 continue
             view = self.views.get(first.workload)
-            if view is None or view.states.get(first.uid) not in (HolderState.OBSERVED, HolderState.HEALTHY):
+            if view is None or view.states.get(first.uid) not in (RecipientState.OBSERVED, RecipientState.HEALTHY):
                 return False
         return True
 
@@ -97,7 +97,7 @@ class Vacancies:
     def _advance_one(self, canary: Canary, first: FirstPod, excused: Set[str], now: float) -> FirstPod | Rollback:
         if first == canary.held_first:
             return self._advance_held(canary, first, now)
-        if canary.is_paused and first.holds_place:
+        if canary.is_paused and first.keeps_place:
             return self._keep_place(first, excused, now)
         if not first.is_awaited:
             return first
@@ -173,7 +173,7 @@ class Vacancies:
         """Return whether the first pod of a workload that holds has passed `verify`."""
         for first in canary.first_pods:
             view = self.views.get(first.workload)
-            if view is None or not first.holds_place:
+            if view is None or not first.keeps_place:
                 continue
             if view.is_verified(first.uid) or (first.has_passed and view.holds):
                 return True
@@ -194,7 +194,7 @@ class Vacancies:
 
     def last_resort(self, canary: Canary, excused: Set[str]) -> str | None:
         """Return the workload to restart for a pause, if there is no first pod that a user could check."""
-        if any(first.holds_place for first in canary.first_pods):
+        if any(first.keeps_place for first in canary.first_pods):
             return None
         exhausted = {first.workload for first in canary.first_pods if first.steps > MAX_STEPS}
         checkable = [name for name, view in self.views.items() if view.pods and view.gets_change]
@@ -224,7 +224,7 @@ class Vacancies:
         newest = max(self._updates[name].pods, key=lambda pod: (pod.created_ms, pod.name))
         # A pod's name without its UID tells safe-control to restart the workload, and not to evict the pod.
         known[name] = vacancy._replace(evict=newest.name, steps=vacancy.steps + 1)
-        # Only a last resort can find the list full. Its oldest entry can then go, because none holds a place.
+        # Only a last resort can find the list full. Its oldest entry can then go, because none keeps a place.
         return tuple(known.values())[-MAX_FIRST_PODS:]
 
     def _vacancy(self, name: str, earlier: FirstPod | None) -> FirstPod:

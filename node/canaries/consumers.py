@@ -241,7 +241,7 @@ def _describe(
     record: Record, pod: Pod, may_restart: bool, not_replaced: str, ready_templates: set[tuple[str, str]]
 ) -> Consumer:
     is_init = pods.mode_for(pod.sidecars, record.name) == "init"
-    is_settled = record.trying is None and not record.is_held
+    is_settled = record.trying is None and not record.awaits_applier
     reading = reading_of(pod, record.name)
     return Consumer(
         namespace=pod.namespace,

@@ -1,8 +1,8 @@
-"""Holds a canary while a running pod is cut off: Kubernetes lists it, but its sidecar is connected to no node. Pure.
+"""Delays a canary while a running pod is cut off: Kubernetes lists it, but its sidecar is connected to no node. Pure.
 
 Such a pod can neither try the version nor fail with it, so its silence is no evidence either way. The canary does not
 end, and no time limit undoes it, until the pod reconnects or is deleted. A real failure still undoes it, and the user
-can promote or undo it. A bystander (_bystanders.py) holds nothing.
+can promote or undo it. A bystander (_bystanders.py) delays nothing.
 
 Beside its report, each node announces the digests of its connected pods. A node before 0.7.0 does not, and no pod
 counts as cut off while one is a member.
@@ -95,7 +95,7 @@ class CutOffPods:
         """The pods that may only be moving to another store node."""
         return [pod for pod in self._pods if self._now - self._since[pod.uid] < POD_GONE_SECONDS]
 
-    def holds_waves(self, record: Record, reports: Sequence[CanaryReport]) -> bool:
+    def delays_waves(self, record: Record, reports: Sequence[CanaryReport]) -> bool:
         """Return whether the waves have lost all their pods, and one of them still runs.
 
         It may have the version, so no other pod takes its place. It is not gone either, so the version is not blamed.
@@ -107,7 +107,7 @@ class CutOffPods:
         reloading = (pod for pod in self._pods if not pod.restarts and record.name not in pod.variables)
         return any(admission_index(record.name, canary, pod.full_name) for pod in reloading)
 
-    def hold(self, step: _Step) -> _Step | None:
+    def unless_delayed(self, step: _Step) -> _Step | None:
         """Return a step of the startup stage, which is the last, or None if it must wait.
 
         A rollback there means that a new pod is overdue. safe-control gets its full time once no pod is cut off.
@@ -116,3 +116,11 @@ class CutOffPods:
             return None if self._now < self._restart_excused_until and not self._has_list_error else step
         is_end = isinstance(step, Admission) and step.wave == Wave.OVER
         return None if is_end and (self._pods or self._awaits_list) else step
+
+    def hold(self, step: _Step) -> _Step | None:
+        """The released name of `unless_delayed`."""
+        return self.unless_delayed(step)
+
+    def holds_waves(self, record: Record, reports: Sequence[CanaryReport]) -> bool:
+        """The released name of `delays_waves`."""
+        return self.delays_waves(record, reports)

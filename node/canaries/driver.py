@@ -16,9 +16,9 @@ from node.canaries._seen import Seen
 from node.canaries._undo import Undo
 from node.canaries.cut_off import connected_pods, digests_of
 from node.canaries.health import Listing
-from node.canaries.holders import holdings, merge_holdings
 from node.canaries.observer import PodObserver
 from node.canaries.progress import Admission, Rollback
+from node.canaries.recipients import find_trial_pods, merge_trial_pods
 from node.canaries.report import CanaryReport, build_report, departures, encode_report, parse_report
 from node.canaries.trial import Step, Trial
 from node.certificates.trials import TrialChecker
@@ -198,7 +198,10 @@ class CanaryDriver:
         by_age = {
             (record.trying.index, record.name): record
             for record in self._store.canaries()
-            if record.trying is not None and not record.deleted and not record.is_held and not self._is_early(record)
+            if record.trying is not None
+            and not record.deleted
+            and not record.awaits_applier
+            and not self._is_early(record)
         }
         oldest_first: list[Record] = []
         paused: list[Record] = []
@@ -239,9 +242,9 @@ class CanaryDriver:
         """Build the report on this node's pods for one canary. `standings` are those of the connected ones."""
         receipts = [] if self._receipts is None else await self._receipts(record)
         departed = list(self._departed())
-        held = [holdings(record, part, self._clock.wall_ms()) async for part in _in_slices(receipts + departed)]
+        found = [find_trial_pods(record, part, self._clock.wall_ms()) async for part in _in_slices(receipts + departed)]
         dropped_out = [departure async for part in _in_slices(departed) for departure in departures(record, part)]
-        return build_report(record, standings, dropped_out, merge_holdings(held))
+        return build_report(record, standings, dropped_out, merge_trial_pods(found))
 
     def _track_only(self, records: list[Record]) -> None:
         """Keep the leader's state for these canaries, and drop it for all others."""

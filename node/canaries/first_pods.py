@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from node.canaries._hold_facts import has_hold
-from node.canaries.health import HolderState
+from node.canaries.health import RecipientState
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Rollback
 from node.canaries.readers import Readers
 from node.canaries.replicas import MIN_READY_PODS, Replicas
@@ -45,7 +45,7 @@ class WorkloadView:
     pods: Sequence[Pod]
     replicas: Replicas | None
     """None if the workload has not been read."""
-    states: Mapping[str, HolderState]
+    states: Mapping[str, RecipientState]
     """The states of all pods that started with the version, by UID."""
     connected: Set[str]
     """The UIDs of the pods whose sidecar is known to be connected."""
@@ -83,7 +83,7 @@ class WorkloadView:
     def is_verified(self, uid: str) -> bool:
         """Return whether a pod has started with the version, and its `verify` check has ended its hold."""
         pod = self.pod(uid)
-        is_ready_and_healthy = self.states.get(uid) in (HolderState.OBSERVED, HolderState.HEALTHY)
+        is_ready_and_healthy = self.states.get(uid) in (RecipientState.OBSERVED, RecipientState.HEALTHY)
         return pod is not None and is_ready_and_healthy and self._is_proof_by_hold(pod)
 
     def _is_proof_by_hold(self, pod: Pod) -> bool:
@@ -250,10 +250,10 @@ class FirstPodWatch:
         if view.is_verified(pod.uid):
             self._verified_uid = pod.uid
         state = view.states.get(pod.uid)
-        if state is HolderState.HEALTHY:
+        if state is RecipientState.HEALTHY:
             return first._replace(outcome="passed")
         self.phase = Phase.PENDING if is_pending(pod) else Phase.STARTING
-        if state is HolderState.OBSERVED:
+        if state is RecipientState.OBSERVED:
             self.phase = Phase.OBSERVED
         if state is not None or not _has_started(pod):
             return first
@@ -363,7 +363,7 @@ def _age_order(pod: Pod) -> tuple[int, str]:
 
 def _yields_to_release(pod: Pod, view: WorkloadView) -> bool:
     """Return whether a stuck pod of another template takes over. A first pod that reads the change passes before."""
-    is_done = not view.reads_change(pod) or view.states.get(pod.uid) is HolderState.HEALTHY
+    is_done = not view.reads_change(pod) or view.states.get(pod.uid) is RecipientState.HEALTHY
     return is_done and any(each.revision != pod.revision for each in view.stuck)
 
 

@@ -1,4 +1,4 @@
-"""Judges the pods that hold a version on trial ("holders") by their status in Kubernetes. Pure.
+"""Judges the pods that have a version on trial ("recipients") by their status in Kubernetes. Pure.
 
 A pod that was Ready must stay Ready and restart no container. A pod that started with the version must become Ready
 without a crash. No other pod can fail the canary, and neither can one that is terminating, Pending, or on a NotReady
@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from node.canaries.holders import Holder
 from node.canaries.progress import MIN_WAVE_SECONDS, PROGRESS_TIMEOUT_SECONDS, Evidence
+from node.canaries.recipients import Recipient
 from node.kube._health import Health
 from node.kube.census import Pod, probes_of
 from node.model.evidence import MAX_OBSERVATION_SECONDS, PodFacts
@@ -79,8 +79,8 @@ def facts_of(secret: str, pod: Pod) -> PodFacts:
     return PodFacts(pod.notify_kind, pod.verifies, pinned, init, kind=pod.kind)
 
 
-class HolderState(enum.Enum):
-    """What the status of a holder says about the version on trial."""
+class RecipientState(enum.Enum):
+    """What the status of a recipient says about the version on trial."""
 
     HEALTHY = enum.auto()
     OBSERVED = enum.auto()
@@ -115,8 +115,8 @@ class _Baseline:
 
 
 @dataclass
-class _HolderTimes:
-    """What the nodes have reported about one holder. Times are monotonic seconds."""
+class _RecipientTimes:
+    """What the nodes have reported about one recipient. Times are monotonic seconds."""
 
     at_startup: bool
     """It reads the secret only at startup."""
@@ -137,12 +137,12 @@ class PodHealth:
     """What one leader knows about the pods of one version on trial. Pods are identified by their UIDs."""
 
     def __init__(self) -> None:
-        self._held: dict[str, _HolderTimes] = {}
-        """What the nodes have reported about each holder, by UID."""
+        self._times: dict[str, _RecipientTimes] = {}
+        """What the nodes have reported about each recipient, by UID."""
         self._baselines: dict[str, _Baseline] = {}
         """The baseline of each pod, by UID."""
         self._startup_seconds: dict[tuple[str, str], float] = {}  # of the slowest pod, by namespace and workload
-        self._latest_holders: dict[str, str] = {}  # namespace/name -> the UID of the last holder with that name
+        self._latest_recipients: dict[str, str] = {}  # namespace/name -> the UID of the last recipient with that name
         self._starting_at: dict[str, float] = {}  # namespace/name -> when it was last seen starting
         self._counted_from: dict[str, float] = {}  # namespace/name of a held pod -> from when its failed checks count
         self._listing = Listing()
@@ -151,43 +151,50 @@ class PodHealth:
         self._is_paused = False
         """During a pause, a sidecar has no time limit for reporting its Ready pod healthy."""
         self._probed: set[str] = set()
-        """The workloads in which a holder has stayed healthy until all its probes could have acted."""
+        """The workloads in which a recipient has stayed healthy until all its probes could have acted."""
         self._first_start_at = math.inf
         """When the first pod of a wave that started with the version was reported."""
-        self.states: dict[str, HolderState] = {}
-        """The state of each listed holder."""
+        self.states: dict[str, RecipientState] = {}
+        """The state of each listed recipient."""
         self.failure = ""
         """The first pod that has failed, and why."""
         self.failed_pod = ""
         """That pod, as namespace/name."""
 
     @property
-    def holders(self) -> set[str]:
+    def recipients(self) -> set[str]:
         """The UIDs of all pods that have had the version."""
-        return set(self._held)
+        return set(self._times)
 
     @property
-    def startup_holders(self) -> set[str]:
+    def startup_recipients(self) -> set[str]:
         """The UIDs of the pods that read the secret only at startup, and started with the version."""
-        return {uid for uid, held in self._held.items() if held.at_startup}
+        return {uid for uid, times in self._times.items() if times.at_startup}
 
     def update(
-        self, record: Record, holders: Iterable[Holder], listing: Listing, now: float, excused: Set[str] = frozenset()
+        self,
+        record: Record,
+        holders: Iterable[Recipient],
+        listing: Listing,
+        now: float,
+        excused: Set[str] = frozenset(),
     ) -> None:
-        """Take in the reported holders and the latest pod list, and recompute `states` and `failure`.
+        """Take in the reported recipients (`holders`) and the latest pod list, and recompute `states` and `failure`.
 
         For a pod that is not admitted yet, record its status as the baseline for when it gets the version. The pods
         with the UIDs `excused` neither fail nor delay a wave.
         """
         canary = record.trying
         assert canary is not None
-        for holder in holders:
-            held = self._held.setdefault(
-                holder.uid,
-                _HolderTimes(holder.at_startup, now, connected_seconds=holder.connected_seconds, uses=holder.uses),
+        for recipient in holders:
+            times = self._times.setdefault(
+                recipient.uid,
+                _RecipientTimes(
+                    recipient.at_startup, now, connected_seconds=recipient.connected_seconds, uses=recipient.uses
+                ),
             )
-            if holder.confirmed and held.confirmed_at is None:
-                held.confirmed_at = now
+            if recipient.confirmed and times.confirmed_at is None:
+                times.confirmed_at = now
         self._listing = listing
         self._excused = excused
         self.states = {}
@@ -201,8 +208,8 @@ class PodHealth:
         self._note_starting(listed, canary.since_ms, now)
         self._note_warming_up(listed)
         for pod, status in listed:
-            if pod.uid in self._held:
-                self._latest_holders[pod.full_name] = pod.uid
+            if pod.uid in self._times:
+                self._latest_recipients[pod.full_name] = pod.uid
                 self.states[pod.uid], why = self._judge(pod, status, self._baseline(pod, status, canary.since_ms))
                 if why and pod.uid in excused:
                     self._baselines[pod.uid].reset(status)
@@ -267,10 +274,10 @@ class PodHealth:
 
         Only a list from after the failure can rule that out.
         """
-        if self._listing.began < failing_since and not self._listing.error and self.startup_holders:
+        if self._listing.began < failing_since and not self._listing.error and self.startup_recipients:
             return True
-        uid = self._latest_holders.get(name, "")
-        return uid in self.startup_holders and self.states.get(uid) in (HolderState.IGNORED, None)
+        uid = self._latest_recipients.get(name, "")
+        return uid in self.startup_recipients and self.states.get(uid) in (RecipientState.IGNORED, None)
 
     def serves_version(self, uid: str) -> bool:
         """Whether a pod is Ready, and has started with the version or has had the time to reload it.
@@ -278,54 +285,54 @@ class PodHealth:
         A graceful reload serves with the old value for a while, and nothing shows when that ends.
         """
         state = self.states.get(uid)
-        if state is HolderState.OBSERVED:
+        if state is RecipientState.OBSERVED:
             return self._baselines[uid].started_with_it
-        return state is HolderState.HEALTHY
+        return state is RecipientState.HEALTHY
 
     def started_well(self) -> Iterator[Pod]:
         """Yield the pods that started with the version, and have stayed healthy for long enough or completed."""
         for pod in self._listing.pods:
             if pod.status is None or pod.uid not in self.states or not self._baselines[pod.uid].started_with_it:
                 continue
-            if self._held[pod.uid].uses and (pod.status.succeeded or self.states[pod.uid] is HolderState.HEALTHY):
+            if self._times[pod.uid].uses and (pod.status.succeeded or self.states[pod.uid] is RecipientState.HEALTHY):
                 yield pod
 
     def slow_workloads(self) -> set[str]:
         """Return the workloads whose pods are observed for less time than their probes can take."""
-        return {pod.group for pod, held in self._ready_holders() if held.probed_until > held.observed_until}
+        return {pod.group for pod, times in self._ready_recipients() if times.probed_until > times.observed_until}
 
     def unprobed_workloads(self) -> set[str]:
-        """Return the workloads with Ready holders in which no pod was listed after all its probes could have acted."""
-        return {pod.group for pod, _ in self._ready_holders() if probes_of(pod).after_change} - self._probed
+        """Return the workloads with Ready recipients in which no pod was listed after its probes could have acted."""
+        return {pod.group for pod, _ in self._ready_recipients() if probes_of(pod).after_change} - self._probed
 
-    def _ready_holders(self) -> Iterator[tuple[Pod, _HolderTimes]]:
+    def _ready_recipients(self) -> Iterator[tuple[Pod, _RecipientTimes]]:
         for pod in self._listing.pods:
-            if self.states.get(pod.uid) in (HolderState.OBSERVED, HolderState.HEALTHY):
-                yield pod, self._held[pod.uid]
+            if self.states.get(pod.uid) in (RecipientState.OBSERVED, RecipientState.HEALTHY):
+                yield pod, self._times[pod.uid]
 
     def remaining_seconds(self) -> dict[str, int]:
         """Return how much longer each workload is observed. That is 0 if its new pods are all still starting."""
         remaining: dict[str, int] = {}
         for pod in self._listing.pods:
             state = None if pod.uid in self._excused else self.states.get(pod.uid)
-            if state is HolderState.OBSERVED:
-                seconds = math.ceil(self._held[pod.uid].observed_until - self._listing.began)
+            if state is RecipientState.OBSERVED:
+                seconds = math.ceil(self._times[pod.uid].observed_until - self._listing.began)
                 remaining[pod.group] = max(remaining.get(pod.group, 0), seconds)
-            elif state is HolderState.STARTING:
+            elif state is RecipientState.STARTING:
                 remaining.setdefault(pod.group, 0)
         return remaining
 
     def evidence(self, now: float, unawaited: Set[str] = frozenset()) -> Evidence:
         """Summarize the pods' status for the decision about the next wave.
 
-        The wave does not wait for pods that read the secret only at startup, or whose UID is in `unawaited`. A holder
-        that is no longer listed was deleted, and counts as disrupted.
+        The wave does not wait for pods that read the secret only at startup, or whose UID is in `unawaited`. A
+        recipient that is no longer listed was deleted, and counts as disrupted.
         """
         statuses = {pod.full_name: pod.status for pod in self._listing.pods if pod.status is not None}
-        deleted = {name for name, uid in self._latest_holders.items() if uid not in self.states}
+        deleted = {name for name, uid in self._latest_recipients.items() if uid not in self.states}
         jobs = {pod.full_name for pod in self._listing.pods if pod.is_job}
         responds = not self._listing.error
-        awaited = (uid for uid, held in self._held.items() if not held.at_startup and uid not in unawaited)
+        awaited = (uid for uid, times in self._times.items() if not times.at_startup and uid not in unawaited)
         return Evidence(
             settled=all(self._is_settled(uid, now) for uid in awaited),
             not_ready=frozenset(name for name, status in statuses.items() if status.leaving or not status.ready) | jobs,
@@ -334,45 +341,45 @@ class PodHealth:
         )
 
     def _is_settled(self, uid: str, now: float) -> bool:
-        """Whether a wave need not wait for this holder. Without the API server, only its sidecar counts."""
-        held = self._held[uid]
+        """Whether a wave need not wait for this recipient. Without the API server, only its sidecar counts."""
+        times = self._times[uid]
         state = self.states.get(uid)
-        if uid in self._excused or (state is HolderState.OBSERVED and self._is_latecomer(uid)):
+        if uid in self._excused or (state is RecipientState.OBSERVED and self._is_latecomer(uid)):
             return True
         if self._listing.error:
-            return state is not HolderState.OBSERVED or now >= held.observed_until
-        if state in (None, HolderState.IGNORED):
+            return state is not RecipientState.OBSERVED or now >= times.observed_until
+        if state in (None, RecipientState.IGNORED):
             # It is gone or proves nothing, unless the list is older than the first report of it.
-            return self._listing.began >= held.seen_at
-        if state is HolderState.PENDING:
-            return now - held.seen_at >= PROGRESS_TIMEOUT_SECONDS
-        return state is HolderState.HEALTHY
+            return self._listing.began >= times.seen_at
+        if state is RecipientState.PENDING:
+            return now - times.seen_at >= PROGRESS_TIMEOUT_SECONDS
+        return state is RecipientState.HEALTHY
 
     def _is_latecomer(self, uid: str) -> bool:
         """Whether a Ready pod started long after the first that did so with the version.
 
         It can still fail the canary. But waiting for each would never end in a workload that scales all the time.
         """
-        is_late = self._held[uid].seen_at - self._first_start_at > OBSERVATION_SECONDS
+        is_late = self._times[uid].seen_at - self._first_start_at > OBSERVATION_SECONDS
         return is_late and self._baselines[uid].started_with_it
 
     def _baseline(self, pod: Pod, status: Health, wave_began_ms: int) -> _Baseline:
-        """Return the baseline of a holder, and create it if needed.
+        """Return the baseline of a recipient, and create it if needed.
 
         A pod that started with the version has no past. For one that was not listed before it got the version, as after
         a leader change, the baseline is reconstructed from the timestamps in its status.
         """
         baseline = self._baselines.get(pod.uid)
-        held = self._held[pod.uid]
+        times = self._times[pod.uid]
         is_younger = pod.created_ms > wave_began_ms
         wave_began_ms -= wave_began_ms % 1000  # Kubernetes' timestamps have whole seconds
         # Keep the baseline, unless it is from before the pod was known to have started with the version.
-        if baseline is not None and (baseline.started_with_it or not held.at_startup):
+        if baseline is not None and (baseline.started_with_it or not times.at_startup):
             return baseline
-        if held.at_startup or is_younger:
+        if times.at_startup or is_younger:
             baseline = _Baseline(was_ready=False, crashes=0, is_new=True, started_with_it=True)
-            if not held.at_startup:
-                self._first_start_at = min(self._first_start_at, held.seen_at)
+            if not times.at_startup:
+                self._first_start_at = min(self._first_start_at, times.seen_at)
         elif pod.created_ms >= wave_began_ms and not status.ready:
             baseline = _Baseline(was_ready=False, crashes=0, is_new=True)
         else:
@@ -383,61 +390,61 @@ class PodHealth:
         self._baselines[pod.uid] = baseline
         return baseline
 
-    def _judge(self, pod: Pod, status: Health, baseline: _Baseline) -> tuple[HolderState, str]:
-        """Return the state of a holder and, if it has failed, why. Advances its baseline."""
+    def _judge(self, pod: Pod, status: Health, baseline: _Baseline) -> tuple[RecipientState, str]:
+        """Return the state of a recipient and, if it has failed, why. Advances its baseline."""
         if status.is_disrupted or (status.node_restarted and status.crashes > baseline.crashes):
             baseline.reset(status)
-            return HolderState.IGNORED, ""
+            return RecipientState.IGNORED, ""
         if not baseline.was_ready and not baseline.is_new and (baseline.crashes or not status.ready):
-            return HolderState.IGNORED, ""  # it was failing before it got the version
+            return RecipientState.IGNORED, ""  # it was failing before it got the version
         if status.crashes > baseline.crashes:
-            return HolderState.FAILED, status.last_crash
+            return RecipientState.FAILED, status.last_crash
         if baseline.was_ready and not status.ready:
-            return HolderState.FAILED, "it was Ready, and lost readiness with this version"
+            return RecipientState.FAILED, "it was Ready, and lost readiness with this version"
         baseline.was_ready = status.ready
         # Its containers have not started, so its time to become Ready is not running yet.
         if not status.ready and not status.running:
             baseline.running_since = None
-            return HolderState.PENDING, ""
+            return RecipientState.PENDING, ""
         if baseline.running_since is None:
             baseline.running_since = self._listing.began
         if status.ready:
             return self._judge_ready(pod, status, baseline)
         limit = self._startup_limit(pod, status) + status.hold_seconds
         if self._listing.began - baseline.running_since < limit:
-            return HolderState.STARTING, ""
+            return RecipientState.STARTING, ""
         why = f"it started with this version, and was not Ready within {limit:.0f} s"
         if status.closed_gate:
             why += f"; its containers are ready, but its readiness gate {status.closed_gate} is closed"
-        return HolderState.FAILED, why
+        return RecipientState.FAILED, why
 
-    def _judge_ready(self, pod: Pod, status: Health, baseline: _Baseline) -> tuple[HolderState, str]:
-        """Judge a holder that is Ready. It is healthy once its sidecar has confirmed and its probes have had time to
+    def _judge_ready(self, pod: Pod, status: Health, baseline: _Baseline) -> tuple[RecipientState, str]:
+        """Judge a recipient that is Ready. It is healthy once its sidecar has confirmed and its probes have had time to
         fail.
         """
-        held = self._held[pod.uid]
+        times = self._times[pod.uid]
         listed_at = self._listing.began
         if baseline.ready_since is None:
             baseline.ready_since = listed_at
-        if held.confirmed_at is not None:
-            since = max(held.confirmed_at, baseline.ready_since) if baseline.is_new else held.confirmed_at
+        if times.confirmed_at is not None:
+            since = max(times.confirmed_at, baseline.ready_since) if baseline.is_new else times.confirmed_at
             probe_seconds = self._probe_seconds(pod, status, since, is_new=baseline.is_new)
-            held.probed_until = since + probe_seconds
-            if listed_at >= held.probed_until:
+            times.probed_until = since + probe_seconds
+            if listed_at >= times.probed_until:
                 self._probed.add(pod.group)
-            held.observed_until = since + min(MAX_OBSERVATION_SECONDS, max(MIN_WAVE_SECONDS, probe_seconds))
+            times.observed_until = since + min(MAX_OBSERVATION_SECONDS, max(MIN_WAVE_SECONDS, probe_seconds))
             if baseline.is_new:
                 seconds = max(OBSERVATION_SECONDS, self._listing.min_ready_seconds.get(pod.group, 0))
-                held.observed_until = max(held.observed_until, self._ready_at(status, held, since) + seconds)
-            return (HolderState.HEALTHY if listed_at >= held.observed_until else HolderState.OBSERVED), ""
-        if not held.at_startup:
-            return HolderState.IGNORED, ""  # its wave waits for its sidecar
+                times.observed_until = max(times.observed_until, self._ready_at(status, times, since) + seconds)
+            return (RecipientState.HEALTHY if listed_at >= times.observed_until else RecipientState.OBSERVED), ""
+        if not times.at_startup:
+            return RecipientState.IGNORED, ""  # its wave waits for its sidecar
         if listed_at - baseline.ready_since >= PROGRESS_TIMEOUT_SECONDS and not self._is_paused:
             return (
-                HolderState.FAILED,
+                RecipientState.FAILED,
                 f"it is Ready, but its sidecar has not reported it healthy within {PROGRESS_TIMEOUT_SECONDS:.0f} s",
             )
-        return HolderState.STARTING, ""
+        return RecipientState.STARTING, ""
 
     def _probe_seconds(self, pod: Pod, status: Health, since: float, *, is_new: bool) -> float:
         """Return how long after `since` the status of a Ready pod shows a failed probe at the latest.
@@ -448,15 +455,15 @@ class PodHealth:
         seconds = probes_of(pod).seconds_from(status.ready_changed_ms if is_new else since_ms)
         return seconds and seconds + STATUS_DELAY_SECONDS
 
-    def _ready_at(self, status: Health, held: _HolderTimes, seen_ready_at: float) -> float:
+    def _ready_at(self, status: Health, times: _RecipientTimes, seen_ready_at: float) -> float:
         """Return since when a pod has been Ready, which may be before this leader was elected.
 
         Its timestamp is from another clock, so it counts only as far back as the connection of its sidecar.
         """
         stamped_at = self._listing.began - (self._listing.wall_ms - status.ready_changed_ms) / 1000 + 1
-        if held.confirmed_at != held.seen_at:  # this leader has seen it start
+        if times.confirmed_at != times.seen_at:  # this leader has seen it start
             return seen_ready_at
-        return min(seen_ready_at, max(stamped_at, held.seen_at - held.connected_seconds))
+        return min(seen_ready_at, max(stamped_at, times.seen_at - times.connected_seconds))
 
     def _startup_limit(self, pod: Pod, status: Health) -> float:
         """Return the seconds that a pod may run without being Ready.
@@ -470,3 +477,17 @@ class PodHealth:
             return max(PROGRESS_TIMEOUT_SECONDS, status.allowed_startup_seconds)
         expected = min(PROGRESS_TIMEOUT_SECONDS, max(MIN_STARTUP_SECONDS, STARTUP_FACTOR * usual))
         return max(expected, status.allowed_startup_seconds)
+
+    @property
+    def holders(self) -> set[str]:
+        """The released name of `recipients`."""
+        return self.recipients
+
+    @property
+    def startup_holders(self) -> set[str]:
+        """The released name of `startup_recipients`."""
+        return self.startup_recipients
+
+
+# Released names, which raftsafe itself no longer uses.
+HolderState = RecipientState

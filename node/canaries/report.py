@@ -18,7 +18,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
-from node.canaries.holders import Holder, Holdings
+from node.canaries.recipients import Recipient, TrialPods
 from node.delivery import policy
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import standing_of
@@ -140,7 +140,7 @@ class CanaryReport(NamedTuple):
     another sidecar of the same pod may be reported by another node."""
     departures: tuple[Departure, ...] = ()
     """The latest pods that have dropped out. Reports of release 0.3.0 end with this field."""
-    holders: tuple[Holder, ...] = ()
+    holders: tuple[Recipient, ...] = ()
     """The pods whose files have the version."""
     candidates: tuple[str, ...] = ()
     """The service accounts whose new pods could try the version at startup."""
@@ -157,6 +157,11 @@ class CanaryReport(NamedTuple):
     """The UIDs of the pods behind `candidates`; None if they are unknown or too many."""
     failing: tuple[str, ...] = ()
     """The UIDs of pods that report a problem without having the version."""
+
+    @property
+    def recipients(self) -> tuple[Recipient, ...]:
+        """The pods that have the version on trial. The field keeps its released name."""
+        return self.holders
 
 
 def departures(record: Record, receipts: Iterable[Receipt]) -> Iterator[Departure]:
@@ -197,16 +202,16 @@ def _departure_kind(receipt: Receipt, last: Standing, had_version: bool) -> Depa
 
 
 def build_report(
-    record: Record, standings: Collection[Standing], departed: Iterable[Departure] = (), held: Holdings | None = None
+    record: Record, standings: Collection[Standing], departed: Iterable[Departure] = (), held: TrialPods | None = None
 ) -> CanaryReport:
     """Build this node's report from the `standings` of its connected pods and the pods that have `departed`.
 
-    `held` has the pods that hold the version on trial, and the service accounts that could try it at startup.
+    `held` has the pods that have the version on trial, and the service accounts that could try it at startup.
     """
     canary = record.trying
     assert canary is not None
     applications = _application_pods(record, standings)
-    held = held or Holdings()
+    held = held or TrialPods()
     # The `able` pods can try the version while they run.
     able = {pod: standing for pod, standing in applications.items() if standing.counts and not standing.pinned}
     unable = {pod: standing for pod, standing in applications.items() if pod not in able}
@@ -229,7 +234,7 @@ def build_report(
         next_pod=eligible[0] if eligible else None,
         pinned=tuple(sorted(pinned)[:MAX_REPORTED_PODS]),
         departures=_latest_departures(dropped_out),
-        holders=held.holders,
+        holders=held.recipients,
         candidates=held.candidates,
         spare_pods=tuple(eligible[1:MAX_REPORTED_PODS]),
         failures=tuple(failures[:MAX_REPORTED_PODS]),
@@ -339,7 +344,7 @@ def parse_report(announced: object) -> CanaryReport | None:
             next_pod=EligiblePod(*fields["next_pod"]) if fields["next_pod"] else None,
             pinned=tuple(fields["pinned"]),
             departures=tuple(map(_parse_departure, fields["departures"])),
-            holders=tuple(Holder(*row[: len(Holder._fields)]) for row in fields["holders"]),
+            holders=tuple(Recipient(*row[: len(Recipient._fields)]) for row in fields["holders"]),
             candidates=tuple(fields["candidates"]),
             spare_pods=tuple(EligiblePod(*row) for row in fields["spare_pods"]),
             failures=tuple(Failure(*row[: len(Failure._fields)]) for row in fields["failures"]),

@@ -28,7 +28,7 @@ from node.canaries import updates
 from node.canaries._role_facts import seems_to_use
 from node.canaries._vacancies import Vacancies, awaits_first_pod, has_passed_first_pod
 from node.canaries.first_pods import WorkloadView
-from node.canaries.health import HolderState, Listing, PodHealth
+from node.canaries.health import Listing, PodHealth, RecipientState
 from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Admission, Rollback
 from node.canaries.readers import Readers
 from node.canaries.replicas import Replicas
@@ -205,7 +205,7 @@ class StartupStage:
         return phases
 
     def blocking_pods(self, canary: Canary) -> dict[str, tuple[str, ...]]:
-        """Return the pods that hold each StatefulSet up, if a replacement of them would get the version."""
+        """Return the pods that block each StatefulSet, if a replacement of them would get the version."""
         vacant = {first.workload for first in canary.first_pods if first.is_vacant}
         blocking = {}
         for name, view in self._vacancies.views.items():
@@ -437,9 +437,9 @@ class StartupStage:
         return end if step == Admission(Wave.OVER) and not self.has_passed else step
 
 
-def _startup_states(health: PodHealth) -> dict[str, HolderState]:
+def _startup_states(health: PodHealth) -> dict[str, RecipientState]:
     """Return the states of the listed pods that started with the version, by UID."""
-    return {uid: health.states[uid] for uid in health.startup_holders if uid in health.states}
+    return {uid: health.states[uid] for uid in health.startup_recipients if uid in health.states}
 
 
 def _step_to(canary: Canary, first_pods: tuple[FirstPod, ...]) -> WorkloadStep | None:

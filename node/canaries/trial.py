@@ -6,7 +6,7 @@ the stages of _stage.py. node/model/_roles.py decides which workload takes part 
 The version is *tried* once a wave or a workload has passed with a pod that proves something (node/model/evidence.py),
 and that reads a field which the version changes (readers.py). Any other pod can still fail the canary.
 A pod that was already unhealthy (unhealthy.py) is *excused* if another can try the version: the canary neither fails
-for it nor waits for it. A running pod without a connection holds the canary (cut_off.py). Another team's pod that does
+for it nor waits for it. A running pod without a connection delays the canary (cut_off.py). Another team's pod that does
 not name the secret cannot (_bystanders.py).
 """
 
@@ -26,7 +26,7 @@ from node.canaries._stage import Stage
 from node.canaries._suspects import Suspects
 from node.canaries._undo import Undo
 from node.canaries.cut_off import CutOffPods
-from node.canaries.health import HolderState, Listing, PodHealth, facts_of
+from node.canaries.health import Listing, PodHealth, RecipientState, facts_of
 from node.canaries.progress import Admission, CanaryProgress, Rollback
 from node.canaries.readers import Readers
 from node.canaries.replicas import Replicas
@@ -210,14 +210,14 @@ class Trial:
         if stage is Stage.WAVES:
             return self._with_findings(seen.record, seen.listing, wave_step)
         startup_step = self._decide_startup(seen.record, seen.listing, seen.now, seen.may_restart_together)
-        return self._with_findings(seen.record, seen.listing, self._cut_off.hold(startup_step))
+        return self._with_findings(seen.record, seen.listing, self._cut_off.unless_delayed(startup_step))
 
     def _advance_first_pods(self, seen: Seen) -> WorkloadStep | Rollback | None:
         """Return the next step of the first pods that have been asked for. It needs current knowledge of all pods."""
         if not seen.all_reported or seen.listing.is_pending or seen.listing.error or self._awaits_list(seen):
             return None
         step = self._startup.advance_first_pods(seen.canary, self._excused_workloads, seen.now)
-        return self._cut_off.hold(step)
+        return self._cut_off.unless_delayed(step)
 
     def _decide_pause(self, seen: Seen, wave_step: Admission | None) -> Step | None:
         """Return the next step of the pause, which brings the version to single pods and never to a later wave."""
@@ -277,7 +277,7 @@ class Trial:
         if seen.canary.wave == Wave.ONE_POD:
             evidence = evidence._replace(not_ready=evidence.not_ready | self._last_choices(seen))
         step = self._progress.next_step(seen.record, by_node, seen.now, evidence)
-        if self._cut_off.holds_waves(seen.record, list(weighed.values())):
+        if self._cut_off.delays_waves(seen.record, list(weighed.values())):
             return None
         return step
 
@@ -354,7 +354,7 @@ class Trial:
     def _judge_pods(self, seen: Seen) -> None:
         """Find out which pods are excused, and judge the others."""
         self._failures.update(seen.reports, seen.now)
-        holders = [holder for report in seen.reports for holder in report.holders]
+        recipients = [recipient for report in seen.reports for recipient in report.recipients]
         if seen.all_reported:
             self._find_unhealthy(seen)
         self._suspects.update(seen.record, seen.listing, self._unhealthy.workloads)
@@ -364,7 +364,7 @@ class Trial:
             was_unhealthy = self._excuses and self._unhealthy.includes(pod)
             has_other_cause = pod.group in self._useless_checks or self._hold.excuses(seen, pod)
             self._failures.set_excused(pod, was_unhealthy or has_other_cause)
-        self._health.update(seen.record, holders, seen.listing, seen.now, self._failures.excused_uids)
+        self._health.update(seen.record, recipients, seen.listing, seen.now, self._failures.excused_uids)
         for pod in self._health.started_well():
             proof = proof_of(facts_of(seen.record.name, pod)._replace(started_with_value=True))
             self._tried |= proof.tries and self._readers.includes(pod)
@@ -373,7 +373,8 @@ class Trial:
     def _find_unhealthy(self, seen: Seen) -> None:
         """Note the pods that are unhealthy without the version. One that only waits for a new field is not."""
         failing = {uid for report in seen.reports for uid in report.failing}
-        with_version = self._health.holders | {holder.uid for report in seen.reports for holder in report.holders}
+        reported = {recipient.uid for report in seen.reports for recipient in report.recipients}
+        with_version = self._health.recipients | reported
         judged = [pod for pod in seen.listing.pods if pod.uid in with_version or not self._readers.waits_for_field(pod)]
         self._unhealthy.update(seen.record, seen.listing._replace(pods=judged), with_version, failing)
 
@@ -421,7 +422,7 @@ class Trial:
         if not seen.has_pod_in_wave:
             return  # the wave has ended for lack of a pod
         proving = {pod for report in seen.reports for pod in report.proving}
-        confirmed = {holder.uid for report in seen.reports for holder in report.holders if holder.confirmed}
+        confirmed = {recipient.uid for report in seen.reports for recipient in report.recipients if recipient.confirmed}
         for pod in seen.listing.pods:
             if pod.status is not None and not (pod.status.is_stable(seen.listing.wall_ms) and pod.status.is_up):
                 proving.discard(pod.full_name)
@@ -480,5 +481,5 @@ class Trial:
 
     def _skipped_bystanders(self) -> set[str]:
         """Return the workloads that were not waited for, unless one of their pods was seen healthy with the version."""
-        healthy = (pod for pod in self._bystanders.pods if self._health.states.get(pod.uid) is HolderState.HEALTHY)
+        healthy = (pod for pod in self._bystanders.pods if self._health.states.get(pod.uid) is RecipientState.HEALTHY)
         return {pod.group for pod in self._unawaited}.difference(pod.group for pod in healthy)

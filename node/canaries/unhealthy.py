@@ -55,35 +55,35 @@ class AlreadyUnhealthy:
             self._update_workload(record, name, pods, health, holders)
 
     def _update_workload(
-        self, record: Record, name: str, pods: Sequence[Pod], health: dict[str, bool | None], holders: Set[str]
+        self, record: Record, name: str, pods: Sequence[Pod], health: dict[str, bool | None], recipients: Set[str]
     ) -> None:
         judged = [pod for pod in pods if health[pod.uid] is not None]
         has_recovered = any(health[pod.uid] and pod.uid in self._uids for pod in judged)
-        self._update_pods(record, judged, health, holders)
-        without_version = [pod for pod in judged if pod.uid not in holders and not may_have_version(record, pod)]
+        self._update_pods(record, judged, health, recipients)
+        without_version = [pod for pod in judged if pod.uid not in recipients and not may_have_version(record, pod)]
         if not without_version:
             return
         is_failing = self._is_failing(without_version, was_listed=(name, UNHEALTHY) in record.skipped, health=health)
         # Once pods have the version, the failing ones may only have been replaced. So it takes a recovery.
-        has_holder = not holders.isdisjoint(health)
-        if is_failing and not has_holder:
+        has_recipient = not recipients.isdisjoint(health)
+        if is_failing and not has_recipient:
             self.workloads.add(name)
-        elif not is_failing and (has_recovered or not has_holder):
+        elif not is_failing and (has_recovered or not has_recipient):
             self.workloads.discard(name)
 
     def _update_pods(
-        self, record: Record, pods: Sequence[Pod], health: dict[str, bool | None], holders: Set[str]
+        self, record: Record, pods: Sequence[Pod], health: dict[str, bool | None], recipients: Set[str]
     ) -> None:
         """Add the pods whose failure began before any pod had the version, and remove those that have recovered."""
         for pod in pods:
             if health[pod.uid]:
-                if pod.uid not in holders:
+                if pod.uid not in recipients:
                     self._uids.discard(pod.uid)
                     if not (pod.restarts or pod.is_job or may_have_version(record, pod)):
                         self._serving.add(pod.uid)
             elif _was_unready_at(pod, record.written_ms):
                 self._uids.add(pod.uid)
-            elif not holders:
+            elif not recipients:
                 is_unrelated = not may_have_version(record, pod) and not _has_only_lost_readiness(pod)
                 if is_unrelated:
                     self._uids.add(pod.uid)

@@ -9,7 +9,7 @@ import enum
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from node.canaries.health import HolderState, Listing
+from node.canaries.health import Listing, RecipientState
 from node.canaries.progress import POD_GONE_SECONDS, PROGRESS_TIMEOUT_SECONDS
 from node.kube.census import Pod
 from node.store.canary import Canary
@@ -18,7 +18,7 @@ STALLED_SECONDS: Final = 60.0
 """How long a rolling update with healthy new pods may replace no other before it counts as finished."""
 UNSCHEDULED_SECONDS: Final = 120.0
 """How long a pod may wait for a Kubernetes node, which an autoscaler may be adding, before the canary moves on."""
-_RUNNING: Final = (HolderState.STARTING, HolderState.OBSERVED, HolderState.HEALTHY)
+_RUNNING: Final = (RecipientState.STARTING, RecipientState.OBSERVED, RecipientState.HEALTHY)
 
 
 class Phase(enum.StrEnum):
@@ -63,7 +63,7 @@ class Update:
         self,
         canary: Canary,
         pods: Sequence[Pod],
-        states: Mapping[str, HolderState],
+        states: Mapping[str, RecipientState],
         listing: Listing,
         now: float,
         next_account: str = "",
@@ -94,16 +94,16 @@ class Update:
             self._progress_at = now
         self._conclude(phase, is_running, is_overdue=now - self._progress_at >= self._patience(is_running))
 
-    def _running_phase(self, new: Mapping[str, HolderState], old: Sequence[Pod]) -> Phase:
+    def _running_phase(self, new: Mapping[str, RecipientState], old: Sequence[Pod]) -> Phase:
         """Return the phase of a workload in which some new pod runs."""
         if not any(new.get(uid) in _RUNNING for uid in self._awaited):
-            self._awaited = set(new) if not old and HolderState.HEALTHY in new.values() else set()
+            self._awaited = set(new) if not old and RecipientState.HEALTHY in new.values() else set()
         states = {new.get(uid) for uid in self._awaited or new}
-        if HolderState.STARTING in states:
+        if RecipientState.STARTING in states:
             return Phase.STARTING
-        if HolderState.OBSERVED in states:
+        if RecipientState.OBSERVED in states:
             return Phase.OBSERVED
-        return Phase.PASSED if self._awaited and HolderState.PENDING not in states else Phase.UPDATING
+        return Phase.PASSED if self._awaited and RecipientState.PENDING not in states else Phase.UPDATING
 
     def _idle_phase(self, canary: Canary, has_new: bool, old: Sequence[Pod], listing: Listing) -> Phase:
         """Return the phase of a workload in which no new pod runs."""

@@ -25,7 +25,7 @@ _WRITE_ERRORS: Final = (reasons.NO_SPACE, reasons.WRITE_FAILED)
 def find(subscriber: Subscriber, subscription: Subscription, lookup: Lookup, wall_ms: int) -> None:
     """Note the lost versions of a new stream. This node must have applied every index that the sidecar has seen."""
     lost = {}
-    for name, version in subscriber.held.items():
+    for name, version in subscriber.versions.items():
         record = lookup(name)
         if record is not None and _is_lost(subscriber, subscription, record, wall_ms):
             lost[name] = LostVersion(version)
@@ -34,7 +34,7 @@ def find(subscriber: Subscriber, subscription: Subscription, lookup: Lookup, wal
 
 
 def _is_lost(subscriber: Subscriber, subscription: Subscription, record: Record, wall_ms: int) -> bool:
-    version = subscriber.held[record.name]
+    version = subscriber.versions[record.name]
     if version > record.version:
         return subscription.resumed  # without an index, a client may just be ahead of this node
     reported_ms = subscription.written.get(record.name)

@@ -18,7 +18,7 @@ def of(subscriber: Subscriber, store: Store) -> dict[str, int] | None:
     # Below this level, a node of 0.9.0 may lead. It takes a held pod for a disrupted one, and ignores its failure.
     if store.level < Level.AUTHORS:
         return None
-    return {name: version for name, version in subscriber.held.items() if has_trial(subscriber, store.get(name))}
+    return {name: version for name, version in subscriber.versions.items() if has_trial(subscriber, store.get(name))}
 
 
 def has_trial(subscriber: Subscriber, record: Record | None) -> bool:
@@ -26,7 +26,7 @@ def has_trial(subscriber: Subscriber, record: Record | None) -> bool:
     # An applier gets every version first, and takes no part in its canary.
     if record is None or policy.is_applier(record, subscriber.namespace, subscriber.serviceaccount):
         return False
-    version = subscriber.held.get(record.name, 0)
+    version = subscriber.versions.get(record.name, 0)
     released = record.released().version
     if version >= released:
         return version > released

@@ -117,13 +117,13 @@ def may_move(subscriber: Subscriber, lookup: Callable[[str], Record | None]) -> 
     It must have confirmed all that it was sent, and none of its secrets may be in a change that waits for its reports.
     """
     has_work = subscriber.is_queued or subscriber.blocked or subscriber.pending or subscriber.pending_full
-    is_confirmed = subscriber.at_ms and not subscriber.error and subscriber.placed == subscriber.held
+    is_confirmed = subscriber.at_ms and not subscriber.error and subscriber.placed == subscriber.versions
     if subscriber.mode == "init" or has_work or not is_confirmed:
         return False
     # Another node may not know the size of the volume, and would first send what does not fit.
     if subscriber.volume is not None and subscriber.volume.is_crowded:
         return False
-    return not any(_awaits_reports(lookup(name)) for name in (*subscriber.held, *subscriber.want))
+    return not any(_awaits_reports(lookup(name)) for name in (*subscriber.versions, *subscriber.want))
 
 
 def _awaits_reports(record: Record | None) -> bool:

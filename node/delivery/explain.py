@@ -41,7 +41,7 @@ def explain(name: str, record: Record | None, namespace: str, serviceaccount: st
             return _with_detail(verdict, f"it is the applier, but {why_not}")
         return _with_detail(verdict, "it is the applier, so it gets each new version first")
     # Until the applier has confirmed the newest version, other workloads get the last released one.
-    if record is not None and record.is_held:
+    if record is not None and record.awaits_applier:
         verdict = _verdict(name, record.released(), namespace, serviceaccount, wall_ms)
         return _with_detail(verdict, f"version {record.version} waits for the applier") if verdict.allowed else verdict
     in_canary = _verdict(name, record, namespace, serviceaccount, wall_ms)

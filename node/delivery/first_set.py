@@ -154,7 +154,7 @@ class FirstSet:
         pod = workload.namespace, workload.serviceaccount, workload.pod, workload.pod_uid
         if not self._awaits_first_pod(*pod):
             return
-        # The leader evicts no pod while one is starting, so a pod that waited in vain would hold up the canary too.
+        # The leader evicts no pod while one is starting, so a pod that waited in vain would delay the canary too.
         can_fill_vacancy = self._can_fill_vacancy
         if can_fill_vacancy and not await can_fill_vacancy(workload.namespace, workload.pod, workload.pod_uid):
             return

@@ -143,7 +143,7 @@ class Hub(SubscriberRegistry):
         return self._grants.granted_names(namespace, serviceaccount)
 
     def claimed_versions(self, subscription: Subscription) -> Iterator[tuple[str, int]]:
-        """Yield the versions that a client claims to hold, but only of secrets that it is granted. It may have made up
+        """Yield the versions that a client claims to have, but only of secrets that it is granted. It may have made up
         any other name.
         """
         for name, version in subscription.have.items():
@@ -306,12 +306,12 @@ class Hub(SubscriberRegistry):
         """
         subscriber = self._subscribers.get(subscriber_id)
         if subscriber is not None:
-            held = subscriber.held
+            in_pod = subscriber.versions
             placed_before = subscriber.placed
-            if receipt.placed == held:  # the usual case, which needs no lookups
-                subscriber.placed = held.copy()
+            if receipt.placed == in_pod:  # the usual case, which needs no lookups
+                subscriber.placed = in_pod.copy()
             else:
-                known = {name: at for name, at in receipt.placed.items() if name in held or name in placed_before}
+                known = {name: at for name, at in receipt.placed.items() if name in in_pod or name in placed_before}
                 subscriber.placed = self._with_shared_names(known)
             subscriber.index = receipt.index
             subscriber.error = receipt.error
@@ -338,7 +338,7 @@ class Hub(SubscriberRegistry):
         yet said that the pod started with that version.
         """
         for name, version in subscriber.started.items():
-            if 0 < subscriber.held.get(name, 0) < version:
+            if 0 < subscriber.versions.get(name, 0) < version:
                 subscriber.mark_pending(name)
                 self._enqueue(subscriber)
 

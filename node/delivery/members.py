@@ -125,7 +125,7 @@ class Members:
             subscriber = self._hub.subscriber(self._candidates.popleft())
             if subscriber is None or (only_slow and not self._server.is_slow_stream(subscriber.id)):
                 continue
-            checked_names += NAMES_PER_STREAM + len(subscriber.held) + len(subscriber.want)
+            checked_names += NAMES_PER_STREAM + len(subscriber.versions) + len(subscriber.want)
             if may_move(subscriber, self._store.get):
                 chosen.append(subscriber.id)
         return chosen

@@ -94,13 +94,13 @@ class Offers:
         self._context: Final = context
         self._now: Final = now
         self._missed: Final[dict[tuple[str, int, int], policy.Denied | None]] = {}
-        """The results of `_missed_withdrawal`, by name, held version and due version."""
+        """The results of `_missed_withdrawal`, by name, pod's version and due version."""
         self._has_removed_field: Final[dict[tuple[str, int], bool]] = {}
-        """The results of `_holds_removed_field`, by name and held version."""
+        """The results of `_keeps_removed_field`, by name and pod's version."""
         self.actions: Final[list[Action]] = []
 
     def offer(self, subscriber: Subscriber, name: str) -> int | None:
-        """Check access to one secret, and send the subscriber what differs from the version that it holds.
+        """Check access to one secret, and send the subscriber what differs from the version that it has.
 
         This is the only path by which a value reaches a pod. Return the cost, or None if the subscriber's queue is
         full and the name must be offered again.
@@ -126,21 +126,21 @@ class Offers:
     def _offer_allowed(self, subscriber: Subscriber, due: Record, newest: Record) -> int | None:
         """Continue `offer` for a secret that the subscriber may have: send the version `due`, or why it must wait."""
         name = due.name
-        held_version = subscriber.held.get(name, 0)
-        missed = self._missed_withdrawal(due, newest, held_version)
-        has_none_to_keep = not held_version or missed is not None
+        pod_version = subscriber.versions.get(name, 0)
+        missed = self._missed_withdrawal(due, newest, pod_version)
+        has_none_to_keep = not pod_version or missed is not None
         if has_none_to_keep and isinstance(release := policy.check_release(due), policy.Denied):
             return self._deny_version(subscriber, newest, missed, release.code)
         if subscriber.lost and name in subscriber.lost:
             _reused.update_placed(subscriber, self._context.source.get)  # the store may have reached its number
-        if held_version >= due.version and not _reused.must_replace(subscriber, due):
+        if pod_version >= due.version and not _reused.must_replace(subscriber, due):
             # The pod has a version that this node does not know.
-            if held_version > newest.version:
+            if pod_version > newest.version:
                 self._context.counters["ahead"] += 1
             if due.trying is not None and name not in (subscriber.trial_indexes or ()):
                 subscriber.record_trial(name, self._now.index)  # it got the version on an earlier stream
             return CHECK_COST
-        if not held_version and name in subscriber.kept and _awaits_restore(due, newest):
+        if not pod_version and name in subscriber.kept and _awaits_restore(due, newest):
             return self._deny(subscriber, name, reasons.APPLIER) if newest.needs_clearance else CHECK_COST
         if has_none_to_keep and self._is_unsafe_to_apply(subscriber, newest):
             return self._deny_version(subscriber, newest, missed, reasons.NOT_CURRENT)
@@ -149,13 +149,13 @@ class Offers:
             return self._deny_version(subscriber, newest, missed, reasons.VERSION)
         return self._deliver(subscriber, due, newest, missed)
 
-    def _missed_withdrawal(self, due: Record, newest: Record, held_version: int) -> policy.Denied | None:
-        """Return why a pod must not keep the version that it holds, or None. That is the same for most pods."""
-        if not 0 < held_version < (due.version or newest.version):
+    def _missed_withdrawal(self, due: Record, newest: Record, pod_version: int) -> policy.Denied | None:
+        """Return why a pod must not keep the version that it has, or None. That is the same for most pods."""
+        if not 0 < pod_version < (due.version or newest.version):
             return None
-        key = due.name, held_version, due.version
+        key = due.name, pod_version, due.version
         if key not in self._missed:
-            passed = self._context.source.history_from(newest, held_version)
+            passed = self._context.source.history_from(newest, pod_version)
             self._missed[key] = policy.missed_withdrawal(newest, due, passed)
         return self._missed[key]
 
@@ -174,11 +174,11 @@ class Offers:
         context = self._context
         name = due.name
         volume = subscriber.volume
-        held_version = subscriber.held.get(name, 0)
+        pod_version = subscriber.versions.get(name, 0)
         is_foreign = volume is not None and volume.is_foreign(name)
         if volume is not None and is_foreign and not volume.share.has_space_for(due):
             return CHECK_COST  # it has no space, or has grown since the pass began and is part of the next one
-        if not held_version and not self._secure_slot(subscriber, name):
+        if not pod_version and not self._secure_slot(subscriber, name):
             return self._deny_overflow(subscriber, name)
         frames = context.frames if due is newest else context.former_frames
         frame = frames.get(due, self._now.wall_ms)
@@ -192,13 +192,13 @@ class Offers:
         if subscriber.queued_bytes and subscriber.queued_bytes + len(frame) > context.queue_limit:
             return None
         if volume is not None and is_foreign:
-            self._add_foreign_to_batch(subscriber, volume, version_bytes(newest, held_version), len(frame))
+            self._add_foreign_to_batch(subscriber, volume, version_bytes(newest, pod_version), len(frame))
         if missed is not None:  # this takes effect only if the pod fails to write the new version
             self.send(subscriber, m.pack(m.Gone(name, missed.code)))
             old_sidecars.follow(subscriber, name, Withdrawal(self._now.index))
-        elif held_version == due.version:  # a sidecar accepts the version that it has only after a removal
+        elif pod_version == due.version:  # a sidecar accepts the version that it has only after a removal
             self.send(subscriber, m.pack(m.Gone(name, reasons.NOT_FOUND)))
-        elif old_sidecars.is_old(subscriber) and self._holds_removed_field(subscriber, newest):
+        elif old_sidecars.is_old(subscriber) and self._keeps_removed_field(subscriber, newest):
             old_sidecars.follow(subscriber, name, Withdrawal(self._now.index, is_whole=False))
         subscriber.record_delivery(name, due.version)
         _reused.record_delivery(subscriber, name, self._now.index)
@@ -236,16 +236,16 @@ class Offers:
     def withhold(self, subscriber: Subscriber, name: str, code: str) -> int:
         """Handle a secret that the subscriber may not have, and return the cost.
 
-        It is sent GONE if it holds the secret, DENIED if it only asked for it by name, and otherwise nothing.
+        It is sent GONE if it has the secret, DENIED if it only asked for it by name, and otherwise nothing.
         """
-        was_held = subscriber.withdraw(name, self._context.source.get(name))
+        was_in_pod = subscriber.withdraw(name, self._context.source.get(name))
         if name not in subscriber.want:
             subscriber.forget_denials((name,))
-        elif was_held:
+        elif was_in_pod:
             subscriber.record_denial(name, code)  # the GONE below has the code, so no DENIED needs to follow
         else:
             return self._deny(subscriber, name, code)
-        if not was_held:
+        if not was_in_pod:
             return CHECK_COST
         if subscriber.overflow:
             subscriber.pending_full = True  # a secret that exceeded the limit can take the free slot
@@ -257,7 +257,7 @@ class Offers:
 
         A sidecar ends its stream at a GONE with an unknown code, so a separate DENIED gives the real reason.
         """
-        del subscriber.held[name]
+        del subscriber.versions[name]
         self.send_gone(subscriber, name, reasons.NOT_FOUND)
         self.send_denied(subscriber, name, code)
 
@@ -267,14 +267,14 @@ class Offers:
         A named secret evicts one that is not named. An older sidecar counts a removed secret until the next SYNC, so
         that SYNC is sent first if necessary. The first set after a restore must be one batch.
         """
-        held = subscriber.held
+        in_pod = subscriber.versions
         volume = subscriber.volume
-        if len(held) >= names.MAX_SECRETS and volume is not None and name in volume.named:
-            self.evict(subscriber, max(held.keys() - volume.named), reasons.TOO_LARGE)
+        if len(in_pod) >= names.MAX_SECRETS and volume is not None and name in volume.named:
+            self.evict(subscriber, max(in_pod.keys() - volume.named), reasons.TOO_LARGE)
             subscriber.overflow = True
-        if len(held) < names.MAX_SECRETS <= len(held) + subscriber.batch_removals and not subscriber.inherited:
+        if len(in_pod) < names.MAX_SECRETS <= len(in_pod) + subscriber.batch_removals and not subscriber.inherited:
             self.send_sync(subscriber, ends_pass=False)
-        return len(held) < names.MAX_SECRETS
+        return len(in_pod) < names.MAX_SECRETS
 
     def _deny(self, subscriber: Subscriber, name: str, code: str) -> int:
         """Send and audit why a secret is not delivered, unless that reason was the last one sent. Return the cost."""
@@ -291,16 +291,16 @@ class Offers:
         """
         if missed is not None:
             self.withhold(subscriber, newest.name, missed.code)
-        elif self._holds_removed_field(subscriber, newest):
+        elif self._keeps_removed_field(subscriber, newest):
             self.withhold(subscriber, newest.name, reasons.NOT_FOUND)
         return self._deny(subscriber, newest.name, code)
 
-    def _holds_removed_field(self, subscriber: Subscriber, newest: Record) -> bool:
+    def _keeps_removed_field(self, subscriber: Subscriber, newest: Record) -> bool:
         """Return whether a released version has removed a field of the pod's version."""
-        held_version = subscriber.held.get(newest.name, 0)
-        key = newest.name, held_version
+        pod_version = subscriber.versions.get(newest.name, 0)
+        key = newest.name, pod_version
         if key not in self._has_removed_field:
-            passed = self._context.source.history_from(newest, held_version)
+            passed = self._context.source.history_from(newest, pod_version)
             self._has_removed_field[key] = bool(passed and policy.removed_fields(newest, passed))
         return self._has_removed_field[key]
 

@@ -36,7 +36,7 @@ def apply_receipt(subscriber: Subscriber) -> bool:
     followed = subscriber.unconfirmed or {}
     needs_pass = False
     for name, withdrawal in list(followed.items()):
-        if name not in subscriber.held:
+        if name not in subscriber.versions:
             is_done = name not in subscriber.placed
         else:
             withdrawal.has_failed = withdrawal.has_failed or _has_failed(subscriber, name, withdrawal)
@@ -51,7 +51,7 @@ def apply_receipt(subscriber: Subscriber) -> bool:
 
 def _is_written(subscriber: Subscriber, name: str, withdrawal: Withdrawal) -> bool:
     """Return whether the next version is in the files. A receipt omits a secret that a rendered file hides."""
-    return subscriber.index >= withdrawal.index and subscriber.placed.get(name) in (None, subscriber.held[name])
+    return subscriber.index >= withdrawal.index and subscriber.placed.get(name) in (None, subscriber.versions[name])
 
 
 def _has_failed(subscriber: Subscriber, name: str, withdrawal: Withdrawal) -> bool:

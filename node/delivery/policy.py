@@ -157,12 +157,12 @@ def was_never_withdrawn(newest: Record, passed: Sequence[Version]) -> bool:
     return not any(removed_fields(newest, settled[start:]) for start in range(len(settled)))
 
 
-def _may_be_deleted_on_trial(newest: Record, held: Version) -> bool:
-    """Return whether a deletion may have ended the trial of `held`. That marks only the settled version."""
+def _may_be_deleted_on_trial(newest: Record, in_pod: Version) -> bool:
+    """Return whether a deletion may have ended the trial of `in_pod`. That marks only the settled version."""
     unsettled = (records.UNDONE, records.SUPERSEDED)
-    if held.mark not in unsettled:
+    if in_pod.mark not in unsettled:
         return False
-    earlier = [old for old in newest.history if old.version < held.version and old.mark not in unsettled]
+    earlier = [old for old in newest.history if old.version < in_pod.version and old.mark not in unsettled]
     if earlier:
         return earlier[-1].mark == records.DELETED
     is_complete = bool(newest.history) and newest.history[0].created_ms == newest.created_ms
@@ -195,7 +195,7 @@ def version_for(
     """
     if is_applier(record, namespace, serviceaccount):
         return record.for_applier(wall_ms)
-    if record.is_held:
+    if record.awaits_applier:
         return record.released()
     return record if on_trial else canary_version(record, namespace, pod, pinned)
 
@@ -219,7 +219,12 @@ def awaits_first_pod(record: Record, namespace: str, serviceaccount: str, pod: s
     """Return whether the leader may be about to admit this new pod as the first of its workload."""
     canary = record.trying
     account = f"{namespace}/{serviceaccount}"
-    if canary is None or record.deleted or record.is_held or not is_granted(record.grants, namespace, serviceaccount):
+    if (
+        canary is None
+        or record.deleted
+        or record.awaits_applier
+        or not is_granted(record.grants, namespace, serviceaccount)
+    ):
         return False
     has_vacancy = any(first.may_be_filled_by(namespace, pod) for first in canary.first_pods)
     return has_vacancy and not (canary.restarts(account) or canary.is_first_pod(account, pod_uid))
@@ -237,7 +242,7 @@ def earlier_trial_version(record: Record, version: int) -> Record | None:
     version, and must not get the newer one, so it is given this record. Its grants, validity window and deletion are
     those that apply to the pods outside the canary.
     """
-    if record.trying is None or record.is_held or not record.trying.before < version < record.version:
+    if record.trying is None or record.awaits_applier or not record.trying.before < version < record.version:
         return None
     if (old := record.find(version)) is None:
         return None

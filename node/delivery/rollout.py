@@ -271,7 +271,7 @@ def _admitted_at(secret: str, canary: Canary | None, receipt: Receipt) -> int:
 
 def _waits_for_room(record: Record, problem: str) -> bool:
     """Return whether an applier's problem is only that wait, during which applications keep a login that works."""
-    return record.is_held and reasons.is_wait_for_room(problem)
+    return record.awaits_applier and reasons.is_wait_for_room(problem)
 
 
 def cannot_start(receipt: Receipt) -> bool:
@@ -309,7 +309,7 @@ def _obstacle(due: Record, newest: Record, receipt: Receipt, wall_ms: int) -> tu
         return access.code, ""
     if (why := why_left_out(receipt, due.name, newest.edited)) is not None:
         return reasons.LEFT_OUT, why
-    if newest.is_held and not policy.is_applier(newest, receipt.namespace, receipt.serviceaccount):
+    if newest.awaits_applier and not policy.is_applier(newest, receipt.namespace, receipt.serviceaccount):
         return reasons.APPLIER, ""
     return None
 
@@ -332,8 +332,8 @@ def started_on_trial(record: Record, receipt: Receipt) -> bool:
     """
     if not receipt.tries_at_startup or policy.is_applier(record, receipt.namespace, receipt.serviceaccount):
         return False
-    held = receipt.placed.get(record.name, 0)
-    return policy.starts_on_trial(record, receipt.namespace, receipt.serviceaccount, held, is_new=False)
+    placed = receipt.placed.get(record.name, 0)
+    return policy.starts_on_trial(record, receipt.namespace, receipt.serviceaccount, placed, is_new=False)
 
 
 def _lost_to_canary(record: Record, receipt: Receipt, before: int) -> bool:
@@ -344,8 +344,8 @@ def _lost_to_canary(record: Record, receipt: Receipt, before: int) -> bool:
     """
     if receipt.volume is not None and record.name in receipt.volume.outgrown:
         return True
-    held = 0 if receipt.report is None else receipt.report.omitted.get(record.name, 0)
-    return held >= before and receipt.placed.get(record.name) == record.version
+    omitted = 0 if receipt.report is None else receipt.report.omitted.get(record.name, 0)
+    return omitted >= before and receipt.placed.get(record.name) == record.version
 
 
 def _in_use(name: str, receipt: Receipt) -> int | None:
@@ -360,7 +360,7 @@ def application_health(record: Record, receipt: Receipt, wall_ms: int, since: in
     """Return whether the application is healthy with this version (None if unknown), and the problem if it is not.
 
     `since` is the log index at which a canary admitted the pod, or 0. The version arrives later if an applier, a grant
-    or the validity window holds it back. A report about an index before both describes the previous version, unless
+    or the validity window delays it. A report about an index before both describes the previous version, unless
     the files have that index too, as when a wave was widened after the pod got the version.
     """
     if since and receipt.trial_indexes:

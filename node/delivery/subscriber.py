@@ -168,7 +168,6 @@ class Subscriber:
         "error",
         "excluded",
         "from_other_store",
-        "held",
         "holds",
         "id",
         "index",
@@ -210,6 +209,7 @@ class Subscriber:
         "unanswered_syncs",
         "unconfirmed",
         "verifies",
+        "versions",
         "volume",
         "want",
         "withdrawn",
@@ -244,7 +244,7 @@ class Subscriber:
             self.volume = VolumeBudget(self.namespace, named, subscription.room, subscription.inodes)
 
         # What the sidecar has been sent. Only passes change these.
-        self.held = held
+        self.versions = held
         """The versions that it was sent or claimed in HELLO. While a name is here, its version never decreases."""
         self.kept = subscription.kept or NOTHING
         """The secrets whose files are still from a lost store."""
@@ -263,7 +263,7 @@ class Subscriber:
         self.denied: dict[str, str] | None = None
         """The last reason code sent for each secret that it asked for and does not get."""
         self.overflow = False
-        """Whether it may have more secrets than one sidecar holds."""
+        """Whether it may have more secrets than one sidecar can have."""
         self.stale = stale
         """Whether it was last told that this node has no quorum or is lagging."""
         self.reported_left_out = NO_SHARE.left_out
@@ -343,7 +343,7 @@ class Subscriber:
         A pod that started with an earlier version on trial gets that one again, because it accepts no older version.
         """
         pinned = policy.is_pinned(self.mode, self.pinned, record.name)
-        highest_in_pod = max(self.held.get(record.name, 0), self.started.get(record.name, 0))
+        highest_in_pod = max(self.versions.get(record.name, 0), self.started.get(record.name, 0))
         on_trial = (
             self.tries_at_startup
             and policy.uses_secret(record.name, self.want, self.volume.named if self.volume else ())
@@ -352,10 +352,10 @@ class Subscriber:
             )
         )
         due = policy.version_for(record, self.namespace, self.serviceaccount, self.pod, pinned, wall_ms, on_trial)
-        # While the applier holds the newest version back, a pod keeps what it got in a canary, with that one's window.
+        # While the newest version waits for the applier, a pod keeps what it got in a canary, with that one's window.
         if record.kept_trial is not None and due.version < record.kept_trial.version:
             lost = (self.withdrawn or {}).get(record.name, 0)
-            if self.held.get(record.name) == record.kept_trial.version or due.version < lost:
+            if self.versions.get(record.name) == record.kept_trial.version or due.version < lost:
                 return record.released_trial() or due
         if self.tries_at_startup and due.version < record.version:
             return policy.earlier_trial_version(record, self._lost_version(record)) or due
@@ -378,7 +378,7 @@ class Subscriber:
         A foreign secret is recorded in the volume budget instead, because it is sent only if there is space for it.
         """
         if self.volume is not None and self.volume.is_foreign(name):
-            self.volume.mark_changed(name, is_held=name in self.held)
+            self.volume.note_change(name, is_in_pod=name in self.versions)
         elif not self.pending_full:
             if self.pending is None:
                 self.pending = {name}
@@ -390,7 +390,7 @@ class Subscriber:
 
     def record_delivery(self, name: str, version: int) -> None:
         """Record that a version was sent, which ends any denial, withdrawal or kept file of that secret."""
-        self.held[name] = version
+        self.versions[name] = version
         if name in self.kept:
             self.kept -= {name}
         if self.denied is not None:
@@ -428,7 +428,7 @@ class Subscriber:
 
     def withdraw(self, name: str, record: Record | None) -> bool:
         """Record that the pod loses a secret, and return whether it had it."""
-        version = self.held.pop(name, None)
+        version = self.versions.pop(name, None)
         if version and record is not None:
             self._remember_trial(record, version)
         return version is not None
@@ -484,3 +484,12 @@ class Subscriber:
             holds=self.holds,
             trial_indexes=self.trial_indexes,
         )
+
+    @property
+    def held(self) -> dict[str, int]:
+        """The released name of `versions`."""
+        return self.versions
+
+    @held.setter
+    def held(self, versions: dict[str, int]) -> None:
+        self.versions = versions

@@ -1,4 +1,4 @@
-"""Brings a subscriber up to date: compares what it holds with what it may have, name by name. Pure.
+"""Brings a subscriber up to date: compares what it has with what it may have, name by name. Pure.
 
 One such comparison is a pass. A new subscriber, a reconnection, a change, an expiry and a slow reader that has caught
 up all lead to the same pass, over more or fewer names. Nothing is decided from remembered changes: each name is checked
@@ -168,9 +168,9 @@ class SubscriberSync:
     def _all_own_names(self, subscriber: Subscriber) -> set[str]:
         """Return every name that a subscriber may get or lose, except those of foreign secrets."""
         if (volume := subscriber.volume) is None:
-            return {*subscriber.want, *subscriber.held}
+            return {*subscriber.want, *subscriber.versions}
         granted = self._context.grants.own_names(subscriber.namespace, subscriber.serviceaccount)
-        return granted.union(volume.named, (name for name in subscriber.held if not volume.is_foreign(name)))
+        return granted.union(volume.named, (name for name in subscriber.versions if not volume.is_foreign(name)))
 
     def _make_space(self, subscriber: Subscriber, volume: VolumeBudget, own_names: set[str]) -> list[str]:
         """Remove the foreign secrets that must leave the pod, and return those to offer after its own."""
@@ -217,23 +217,23 @@ class SubscriberSync:
         self._offers.send_sync(subscriber, ends_pass=False)
         if subscriber.pending or subscriber.pending_full:
             for name in subscriber.remaining:
-                subscriber.volume.mark_changed(name, is_held=name in subscriber.held)
+                subscriber.volume.note_change(name, is_in_pod=name in subscriber.versions)
             subscriber.remaining.clear()
 
 
 def _stack_by_priority(subscriber: Subscriber, own_names: set[str]) -> list[str]:
     """Return these names as a stack, with the first one to offer at the end.
 
-    Secrets that the pod holds come first, so that removals free space. Named secrets come before unnamed ones. The
+    Secrets that the pod has come first, so that removals free space. Named secrets come before unnamed ones. The
     rest is alphabetical, unless there are far more names than a pod can hold.
     """
     if len(own_names) <= 1:
         return list(own_names)
-    held = subscriber.held
+    in_pod = subscriber.versions
     volume = subscriber.volume
     stack = sorted(own_names, reverse=True) if len(own_names) <= 2 * names.MAX_SECRETS else list(own_names)
     if volume is not None and volume.named:
-        stack.sort(key=lambda name: (name in held, name in volume.named))
+        stack.sort(key=lambda name: (name in in_pod, name in volume.named))
     elif subscriber.is_full_pass:
-        stack.sort(key=held.__contains__)
+        stack.sort(key=in_pod.__contains__)
     return stack

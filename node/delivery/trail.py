@@ -1,7 +1,7 @@
 """Writes the audit trail of deliveries: who connected, which versions it was sent, and when it left.
 
 A line is queued before its frame is handed to the network, and records what was sent, whether or not the client
-confirms it. What a client claims to hold can only keep values from being sent. Unverified facts have keys that begin
+confirms it. What a client claims to have can only keep values from being sent. Unverified facts have keys that begin
 with `claimed_`.
 
 A client that opens many streams in a short window is "looping". Its repeated lines are counted instead of written, so

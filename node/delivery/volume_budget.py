@@ -72,7 +72,7 @@ class VolumeBudget:
         self._own_bytes = 0
         """The size of the pod's own and named secrets."""
         self._initial_foreign_bytes = 0
-        """The most foreign data that the pod held at the start of a full pass. It never decreases."""
+        """The most foreign data that the pod had at the start of a full pass. It never decreases."""
 
         # When the share was last planned. Only `begin_plan` sets these fields.
         self.index = 0
@@ -84,7 +84,7 @@ class VolumeBudget:
         self.is_outdated = False
         """Whether another pass is needed for the foreign secrets. Never true once the stream has ended."""
         self._changed: set[str] | None = None
-        """The foreign secrets to compare in the next pass, or None. Each was held or in `share` when it was added."""
+        """The foreign secrets to compare in the next pass, or None. Each was in the pod or in `share` when added."""
         self.has_unwritten = False
         """Whether a write has failed, so the next pass must take back the foreign versions not yet in the files."""
 
@@ -136,13 +136,13 @@ class VolumeBudget:
 
     # -- planning --------------------------------------------------------------------------------------------------
 
-    def mark_changed(self, name: str, *, is_held: bool) -> None:
+    def note_change(self, name: str, *, is_in_pod: bool) -> None:
         """Record that a foreign secret has changed.
 
-        One that the pod neither holds nor has space for is not recorded by name, because there may be 100 000.
+        One that the pod lacks and has no space for is not recorded by name, because there may be 100 000.
         """
         self.is_outdated = True
-        if is_held or name in self.share.admitted:
+        if is_in_pod or name in self.share.admitted:
             self._changed = self._changed or set()
             self._changed.add(name)
 
@@ -168,7 +168,7 @@ class VolumeBudget:
         """Decide which foreign secrets fit beside the pod's own, and store the result in `share` and `outgrown`.
 
         `is_in_canary(name)` returns whether the pod gets that secret's version on trial, which may be larger.
-        `swap_bytes` stay free for old versions. `initial_foreign_bytes` is what the pod held when a full pass began.
+        `swap_bytes` stay free for old versions. `initial_foreign_bytes` is what the pod had when a full pass began.
         """
         namespace = self._prefix.removesuffix("/")
         self._initial_foreign_bytes = max(self._initial_foreign_bytes, initial_foreign_bytes)
@@ -270,3 +270,7 @@ class VolumeBudget:
         self._assumed_bytes = 0
         self.is_outdated = True
         return True
+
+    def mark_changed(self, name: str, *, is_held: bool) -> None:
+        """The released name of `note_change`."""
+        self.note_change(name, is_in_pod=is_held)

@@ -73,7 +73,7 @@ class VolumePlanner:
         if volume is None or not volume.is_outdated:
             return False
         is_recent = 0 <= wall_ms - volume.planned_at_ms < THROTTLE_INTERVAL_MS
-        if is_recent and len(subscriber.held) >= THROTTLE_MIN_SECRETS and not volume.has_unwritten:
+        if is_recent and len(subscriber.versions) >= THROTTLE_MIN_SECRETS and not volume.has_unwritten:
             self._throttled.add(subscriber.id)
             return False
         return True
@@ -99,7 +99,7 @@ class VolumePlanner:
         has_unwritten = volume.has_unwritten
         changed = volume.begin_plan(wall_ms, index)
         if subscriber.is_full_pass:  # it does not rely on recorded changes, and checks every foreign secret of the pod
-            changed = set(filter(volume.is_foreign, subscriber.held))
+            changed = set(filter(volume.is_foreign, subscriber.versions))
         if changed:
             self._refresh_sizes(changed, wall_ms)
         elif previous_share is NO_SHARE and not self._is_granted_foreign_secrets(subscriber):
@@ -117,11 +117,11 @@ class VolumePlanner:
             to_resend |= _unwritten_updates(subscriber, admitted)
         without_space = affected.difference(admitted)
         subscriber.forget_denials(without_space)
-        to_remove = to_resend | {name for name in without_space if name in subscriber.held}
+        to_remove = to_resend | {name for name in without_space if name in subscriber.versions}
         must_free_first = has_unwritten or bool(to_resend) or _is_tight(volume, previous_share, to_remove, swap_bytes)
 
         to_offer = sorted((affected | to_resend) - without_space, key=lambda name: admitted[name].rank)
-        # Only a sidecar that has reconnected can hold secrets that this stream has not sent.
+        # Only a sidecar that has reconnected can have secrets that this stream has not sent.
         if subscriber.is_full_pass and (subscriber.is_resumed or subscriber.from_other_store):
             to_offer = _postpone_large_additions(subscriber, volume, to_offer)
         return VolumePlan(sorted(to_remove), bool(to_remove) and must_free_first, to_offer)
@@ -140,17 +140,17 @@ class VolumePlanner:
         return self._shares.ranking(subscriber.namespace, subscriber.serviceaccount) is not None
 
     def _outgoing_sizes(self, subscriber: Subscriber, changed: Iterable[str], wall_ms: int) -> dict[str, int]:
-        """Return the size of the held version of each of these secrets that is about to be replaced or removed."""
+        """Return the size of the pod's version of each of these secrets that is about to be replaced or removed."""
         sizes = {}
         for name in changed:
-            held_version = subscriber.held.get(name, 0)
+            pod_version = subscriber.versions.get(name, 0)
             record = self._source.get(name)
-            if not held_version or record is None:
+            if not pod_version or record is None:
                 continue
             due = subscriber.version_due(record, wall_ms)
-            is_replaced = due.version > held_version
+            is_replaced = due.version > pod_version
             if is_replaced or not policy.is_allowed(due, subscriber.namespace, subscriber.serviceaccount, wall_ms):
-                sizes[name] = version_bytes(record, held_version)
+                sizes[name] = version_bytes(record, pod_version)
         return sizes
 
     def _begin_swap(
@@ -171,17 +171,17 @@ class VolumePlanner:
     def _recompute_share(
         self, subscriber: Subscriber, volume: VolumeBudget, changed: set[str], swap_bytes: int, wall_ms: int
     ) -> None:
-        """Update the pod's share. In a full pass, `changed` is every foreign secret that the pod holds."""
-        held_bytes = 0
+        """Update the pod's share. In a full pass, `changed` is every foreign secret that the pod has."""
+        present_bytes = 0
         if subscriber.is_full_pass:
-            held_bytes = self._total_bytes((name, subscriber.held[name]) for name in changed)
+            present_bytes = self._total_bytes((name, subscriber.versions[name]) for name in changed)
         volume.compute_share(
             self._shares,
             subscriber.serviceaccount,
             wall_ms,
             functools.partial(self._is_in_canary, subscriber, wall_ms),
             swap_bytes=swap_bytes,
-            initial_foreign_bytes=held_bytes,
+            initial_foreign_bytes=present_bytes,
         )
         # Each changed secret counts as four visited index entries.
         self._shares.add_effort(4 * len(changed))
@@ -191,7 +191,7 @@ class VolumePlanner:
         if share.admitted is previous.admitted and not subscriber.is_full_pass:
             return set()
         self._shares.add_effort(len(share.admitted) // 2)
-        return (previous.admitted.keys() - share.admitted.keys()) | (share.admitted.keys() - subscriber.held.keys())
+        return (previous.admitted.keys() - share.admitted.keys()) | (share.admitted.keys() - subscriber.versions.keys())
 
     def _is_in_canary(self, subscriber: Subscriber, wall_ms: int, name: str) -> bool:
         """Return whether the pod gets the newest version of the secret, and not the one from before its canary."""
@@ -205,7 +205,7 @@ class VolumePlanner:
     def apply_receipt(self, subscriber: Subscriber, wall_ms: int) -> bool:
         """Update a pod's budget from its latest receipt, and return whether its share must be computed again."""
         volume = subscriber.volume
-        held = subscriber.held
+        in_pod = subscriber.versions
         placed = subscriber.placed
         if volume is None or volume.share is NO_SHARE:
             return False
@@ -214,7 +214,7 @@ class VolumePlanner:
         volume.record_successful_write()
         if not volume.is_swapping:
             return False
-        if any(name in placed and placed[name] != held.get(name) for name in volume.unconfirmed_swaps):
+        if any(name in placed and placed[name] != in_pod.get(name) for name in volume.unconfirmed_swaps):
             return False  # an old version is still in the files
         volume.end_swap()
         return volume.is_outdated
@@ -224,7 +224,7 @@ class VolumePlanner:
         placed_bytes = self._total_bytes(subscriber.placed.items())
         wanted_bytes = 0  # only matters while the size is unknown
         if volume.limit_bytes == UNLIMITED:
-            wanted_bytes = placed_bytes + self._total_bytes(subscriber.held.items() - subscriber.placed.items())
+            wanted_bytes = placed_bytes + self._total_bytes(subscriber.versions.items() - subscriber.placed.items())
         if not volume.shrink(placed_bytes, wanted_bytes, wall_ms):
             return False
         if volume.may_recover:
@@ -257,8 +257,8 @@ def _blocked_by_old_files(volume: VolumeBudget, old_foreign_bytes: Mapping[str, 
 
 
 def _unwritten_updates(subscriber: Subscriber, foreign_names: Iterable[str]) -> set[str]:
-    """Return those of these secrets whose files hold an older version than the pod was sent."""
-    return {name for name in foreign_names if 0 < subscriber.placed.get(name, 0) < subscriber.held.get(name, 0)}
+    """Return those of these secrets whose files have an older version than the pod was sent."""
+    return {name for name in foreign_names if 0 < subscriber.placed.get(name, 0) < subscriber.versions.get(name, 0)}
 
 
 def _is_tight(volume: VolumeBudget, previous: Share, to_remove: Iterable[str], swap_bytes: int) -> bool:
@@ -270,10 +270,10 @@ def _is_tight(volume: VolumeBudget, previous: Share, to_remove: Iterable[str], s
 def _postpone_large_additions(subscriber: Subscriber, volume: VolumeBudget, to_offer: list[str]) -> list[str]:
     """Move the foreign secrets that are new to a pod to the next pass if they are many or large, and return the rest.
 
-    A sidecar that reconnects may still hold secrets that it could not write, or that are from another store. Only a
+    A sidecar that reconnects may still have secrets that it could not write, or that are from another store. Only a
     full set makes it drop them, so large additions must follow that set.
     """
-    new = {name for name in to_offer if name not in subscriber.held and name not in subscriber.from_other_store}
+    new = {name for name in to_offer if name not in subscriber.versions and name not in subscriber.from_other_store}
     new_bytes = sum(volume.share.admitted[name].bytes for name in new)
     if len(new) <= SPARE_SLOTS and new_bytes <= MAX_NEW_BYTES_IN_FULL_SET:
         return to_offer

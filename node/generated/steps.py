@@ -88,10 +88,10 @@ def due_step(encryptor: Encryptor, decryptor: Decryptor, clock: Clock, origin: c
     """Build the step that is due at `Rotation.timed_ms`. Raises as `next_step` does."""
     released = record.released()
     editor = Editor(encryptor, decryptor, clock, origin, record.name)
-    if not record.is_held and (record.rotation is None or not record.rotation.spare_unused_ms):
+    if not record.awaits_applier and (record.rotation is None or not record.rotation.spare_unused_ms):
         return next_step(encryptor, decryptor, clock, origin, record)
     content = _retired(released, editor.decrypt(released), commands.time_ms(origin))
-    if record.is_held:
+    if record.awaits_applier:
         return Step(editor.reissue(record, content.rotation, content.fields), {"step": content.action})
     return _put_step(PutBuilder(encryptor, clock), origin, record, content)
 
@@ -103,7 +103,11 @@ def end_spare_login(
     released = record.released()
     assert released.rotation is not None
     ended = replace(released.rotation, spare_unused_ms=1)
-    record = with_kept_rotation(record, released.version, ended) if record.is_held else replace(record, rotation=ended)
+    record = (
+        with_kept_rotation(record, released.version, ended)
+        if record.awaits_applier
+        else replace(record, rotation=ended)
+    )
     return due_step(encryptor, decryptor, clock, origin, record)
 
 

@@ -40,7 +40,7 @@ def precedes_released(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
 
 def is_staged(record: Record) -> bool:
     """Return whether applications have a version whose staged login the applier must confirm, as after a restore."""
-    return record.applying is not None and not record.is_held and record.trying is None and _step(record) == NEXT
+    return record.applying is not None and not record.awaits_applier and record.trying is None and _step(record) == NEXT
 
 
 def _keeps_released_login(record: Record, wall_ms: int, decrypt: Decrypt) -> bool | None:
@@ -65,7 +65,7 @@ def _keeps_released_login(record: Record, wall_ms: int, decrypt: Decrypt) -> boo
 def was_released(record: Record, wall_ms: int, decrypt: Decrypt) -> bool:
     """Return whether applications and the applier both have a crowded version, and its third login is not staged."""
     released = record.released()
-    if _step(released) in (RotationStep.NONE, NEXT) or (record.trying is not None and not record.is_held):
+    if _step(released) in (RotationStep.NONE, NEXT) or (record.trying is not None and not record.awaits_applier):
         return False
     try:
         return all(_is_crowded(each, decrypt(each.content())) for each in (released, record.for_applier(wall_ms)))

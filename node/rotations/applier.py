@@ -50,14 +50,14 @@ def awaited(record: Record, wall_ms: int) -> Record | None:
 
 def served(record: Record, wall_ms: int) -> Record | None:
     """Return the version that all applications have during the wait, or None if there is no such one."""
-    if record.trying is not None or record.kept_trial is not None or (record.is_held and record.kept is None):
+    if record.trying is not None or record.kept_trial is not None or (record.awaits_applier and record.kept is None):
         return None
     return next((version.without_wait() for version in overlap.versions_in_use(record, wall_ms)), None)
 
 
 def retires_meanwhile(record: Record, wall_ms: int) -> bool:
     """Return whether the applier has the released version, because the newest is outside its validity window."""
-    return record.is_held and not record.is_valid(wall_ms) and record.kept is not None
+    return record.awaits_applier and not record.is_valid(wall_ms) and record.kept is not None
 
 
 def must_replace_again(record: Record, wall_ms: int) -> bool:

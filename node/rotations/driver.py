@@ -459,7 +459,7 @@ class RotationDriver:
         elif not rotation.failure or rotation.retry_ms:
             log.warning("%s cannot be rotated: %s", record.name, refusal)
             # During the wait for an applier, the step may still be waiting for pods.
-            base = rotation if record.is_held else rotation.unblocked()
+            base = rotation if record.awaits_applier else rotation.unblocked()
             failed = replace(base, failure=commands.one_line(refusal), retry_ms=0)
             await self._note(released, "fail", failed, reason=failed.failure)
 

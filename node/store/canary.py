@@ -97,7 +97,7 @@ class FirstPod(NamedTuple):
         return self.outcome == "passed"
 
     @property
-    def holds_place(self) -> bool:
+    def keeps_place(self) -> bool:
         """Whether the workload has its one pod with the version, or is going to get it."""
         return self.is_awaited or self.has_passed
 
@@ -111,6 +111,11 @@ class FirstPod(NamedTuple):
         own_namespace, _, kind_and_name = self.workload.partition("/")
         prefix = f"{kind_and_name.partition('/')[2]}-"[:_GENERATED_PREFIX_CHARACTERS]
         return self.is_vacant and namespace == own_namespace and pod.startswith(prefix)
+
+    @property
+    def holds_place(self) -> bool:
+        """The released name of `keeps_place`."""
+        return self.keeps_place
 
 
 FirstPods = Annotated[tuple[FirstPod, ...], Meta(max_length=MAX_FIRST_PODS)]

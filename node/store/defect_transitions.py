@@ -38,7 +38,7 @@ def undo_if_defective(old: Record | None, record: Record, command: c.Single, lim
         record = replace(record, mark="", canary=canary)
     # The undo writes a new version, which waits for the applier like any other.
     undone = canaries.undo(record, command.defect, command.t, record.index, limits, level, command.fallback)
-    return appliers.hold_for_applier(record, undone, command, level)
+    return appliers.wait_for_applier(record, undone, command, level)
 
 
 def written_version(record: Record, command: c.Command) -> int:

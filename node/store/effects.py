@@ -150,7 +150,7 @@ def _applier_report(old: Record, new: Record | None) -> dict[str, Any]:
     """
     if new is None or new.deleted or (old.applying is None and new.applying is None):
         return {}
-    return {"applier": "finished" if new.applying is None else "waiting" if new.is_held else "released"}
+    return {"applier": "finished" if new.applying is None else "waiting" if new.awaits_applier else "released"}
 
 
 def _logins_may_fail(old: Record, new: Record, command: Change) -> bool:
@@ -176,7 +176,7 @@ def _risks(old: Record | None, new: Record, command: Change) -> dict[str, Any]:
     if not new.attributes.applier:
         if old is None or not _leaves_values_unapplied(old, new):
             return {}
-        takes_file = old.is_held and not new.settled().is_valid(command.t)
+        takes_file = old.awaits_applier and not new.settled().is_valid(command.t)
         return {"logins_may_fail": True} | ({"outside_window": True} if takes_file else {})
     risks = _window_risks(old, new, command) if old is not None else {}
     if old is None or (old.version, old.attributes.applier) != (new.version, new.attributes.applier):
@@ -198,7 +198,9 @@ def _window_risks(old: Record, new: Record, command: Change) -> dict[str, Any]:
     t = command.t
     is_written = new.version != old.version
     withdraws = isinstance(command, c.Put) and command.withdraws
-    ends = (version.attributes.end_ms for version in overlap.versions_in_use(new, t) if is_written and new.is_held)
+    ends = (
+        version.attributes.end_ms for version in overlap.versions_in_use(new, t) if is_written and new.awaits_applier
+    )
     was_withdrawn = old.kept is not None and old.kept.withdrawn and isinstance(command, c.PatchMeta)
     is_forced = isinstance(command, c.NoteApplier) and command.outcome == "forced"
     affected = new.settled() if is_forced else new.newest_valid(t)
@@ -213,13 +215,13 @@ def _window_risks(old: Record, new: Record, command: Change) -> dict[str, Any]:
 
 def _scheduled_ms(record: Record, t: int) -> int:
     """Return the not-before time of a version that waits for it, or 0."""
-    return record.attributes.start_ms if record.is_held and record.attributes.starts_after(t) else 0
+    return record.attributes.start_ms if record.awaits_applier and record.attributes.starts_after(t) else 0
 
 
 def _withdraws_released(old: Record, new: Record, command: Change) -> bool:
     """Return whether a patch of the window takes the file from applications, during a wait or until a later time."""
     starts_later = new.attributes.starts_after(command.t)
-    had_file = (old.is_held or starts_later) and old.released().is_valid(command.t)
+    had_file = (old.awaits_applier or starts_later) and old.released().is_valid(command.t)
     return isinstance(command, c.PatchMeta) and had_file and not new.released().is_valid(command.t)
 
 

@@ -50,7 +50,7 @@ class Access(Stored, frozen=True):
 
 
 class Kept(Stored, frozen=True):
-    """An older version that pods keep while a canary or an applier holds the newest back."""
+    """An older version that pods keep while the newest waits for a canary or an applier."""
 
     version: Positive
     attributes: Attributes
@@ -179,9 +179,9 @@ class Record(Stored, frozen=True):
     skipped: Annotated[Skipped, since(Level.EVIDENCE)] = ()
     """The workloads that the canary of the current version does not, or did not, wait for."""
     kept: Annotated[Kept | None, since(Level.EVIDENCE)] = None
-    """While `is_held`: the released version, if there is one. None if the wait began below EVIDENCE."""
+    """While `awaits_applier`: the released version, if there is one. None if the wait began below EVIDENCE."""
     kept_trial: Annotated[Kept | None, since(Level.EVIDENCE)] = None
-    """While `is_held`: the version that was on trial when the wait began. The pods of its canary still have it."""
+    """While `awaits_applier`: the version that was on trial when the wait began. Its canary's pods still have it."""
     unconfirmed: Annotated[Literal["", "new", "forced", "recovered"], since(Level.EVIDENCE)] = ""
     """Set while the applier has confirmed nothing since it was "new", since a user "forced" a version past it, or since
     the store was "recovered" from one node."""
@@ -310,7 +310,7 @@ class Record(Stored, frozen=True):
         return self if self.trying is None else self.former()
 
     @property
-    def is_held(self) -> bool:
+    def awaits_applier(self) -> bool:
         """Whether applications wait for the applier to confirm the newest version."""
         return self.applying is not None and self.applying.released != self.version
 
@@ -328,13 +328,13 @@ class Record(Stored, frozen=True):
     @property
     def differs_by_pod(self) -> bool:
         """Whether some pods get an older version than the newest."""
-        return self.trying is not None or self.is_held
+        return self.trying is not None or self.awaits_applier
 
     @property
     def needed_versions(self) -> set[int]:
         """The older versions that pods still get, which must stay in the history."""
         needed = set() if self.trying is None else {self.trying.before}
-        if self.applying is not None and self.is_held and self.applying.released:
+        if self.applying is not None and self.awaits_applier and self.applying.released:
             needed.add(self.applying.released)
         if self.kept_trial is not None:
             needed.add(self.kept_trial.version)
@@ -357,7 +357,7 @@ class Record(Stored, frozen=True):
         A pod accepts no older version, so the leader writes the latter again if the applier may have had a newer one.
         """
         upcoming = self._next_to_release(wall_ms)
-        if upcoming.is_valid(wall_ms) or not self.is_held:
+        if upcoming.is_valid(wall_ms) or not self.awaits_applier:
             return upcoming
         if self.kept is None or self.kept.withdrawn:
             return upcoming if self.released().version else self.released()
@@ -378,7 +378,7 @@ class Record(Stored, frozen=True):
     def released(self) -> Record:
         """Return the secret as applications outside a canary have it. Version 0 means that nothing is released yet."""
         settled = self.settled()
-        if self.applying is None or not self.is_held or self.applying.released == settled.version:
+        if self.applying is None or not self.awaits_applier or self.applying.released == settled.version:
             return settled
         old = self.find(self.applying.released)
         if old is None:
@@ -387,7 +387,7 @@ class Record(Stored, frozen=True):
 
     def released_trial(self) -> Record | None:
         """Return the secret as the pods of a canary have it, or None if no pod was given a version on trial."""
-        if self.is_held:
+        if self.awaits_applier:
             return None if self.kept_trial is None else self._as_kept(self.kept_trial)
         return self if self.trying is not None and self.trying.has_admitted else None
 
@@ -428,6 +428,11 @@ class Record(Stored, frozen=True):
             no_canary=False,
             rotation=fit_rotation(kept.rotation, kept.attributes, old.created_ms),
         )
+
+    @property
+    def is_held(self) -> bool:
+        """The released name of `awaits_applier`."""
+        return self.awaits_applier
 
 
 def _estimate_kept(old: Version, attributes: Attributes) -> Kept:

@@ -126,7 +126,7 @@ def describe_later_start(canary: Canary | None) -> str:
 
 
 def pending_hint(secret: str, canary: Canary) -> str:
-    """Explain what can hold up a canary that restarts pods, and how to end it."""
+    """Explain what can delay a canary that restarts pods, and how to end it."""
     namespace = canary.first_pods[0].namespace if canary.first_pods else canary.restarting.partition("/")[0]
     check = "" if namespace == HIDDEN else f"; check `kubectl get pods -n {shell.names(namespace)}`"
     return (

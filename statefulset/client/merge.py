@@ -202,7 +202,7 @@ class Rollout:
     """Whether the version is `untried` because its writer has skipped the canary."""
 
     @property
-    def is_held(self) -> bool:
+    def awaits_applier(self) -> bool:
         """Whether applications do not get the newest version, because the applier has not confirmed it."""
         return self.applying is not None and self.applying.released != self.version
 
@@ -292,8 +292,8 @@ class Rollout:
 
     @property
     def complete(self) -> bool:
-        """Whether every counted pod is up to date, no pod can be missing from the list, and nothing holds it back."""
-        is_waiting = self.unasked or self.tried or self.is_held or self.locked_out or self.restarting
+        """Whether every counted pod is up to date, no pod can be missing from the list, and nothing delays it."""
+        is_waiting = self.unasked or self.tried or self.awaits_applier or self.locked_out or self.restarting
         is_unproved = self.unlisted not in ("", OLD_STORE) or self.unstarted or self.refused
         return self.current == len(self.counted) and not (is_waiting or is_unproved)
 
@@ -304,7 +304,7 @@ class Rollout:
         This is false during a canary, because the new version has its own validity window.
         """
         expired = [pod.reason == reasons.EXPIRED for pod in self.counted]
-        if self.applying is not None and self.is_held:  # the released version has its own window too
+        if self.applying is not None and self.awaits_applier:  # the released version has its own window too
             has_applier = any(pod.outside_canary for pod in self.counted)
             return has_applier and all(expired) and not self.applying.released
         return not self.tried and any(expired)
@@ -333,6 +333,11 @@ class Rollout:
             **({} if self.canary is None else {"canary": to_json(self.canary)}),
             **({} if self.pause is None else {"pause": to_json(self.pause)}),
         }
+
+    @property
+    def is_held(self) -> bool:
+        """The released name of `awaits_applier`."""
+        return self.awaits_applier
 
 
 def pod_json(pod: Pod, stranded_on: str) -> dict[str, Any]:

@@ -3,7 +3,7 @@
 rollouts.py          asks every store node, and determines a rollout's progress
 census.py            compares the store's pods with those of Kubernetes, which gather_census.py lists
 cut_off.py           finds running pods that are not connected; _no_pods.py judges a rollout without any pod
-holders.py           says which pods use which version; kept_values.py finds values that a new version left unchanged
+version_usage.py     says which pods use which version; kept_values.py finds values that a new version left unchanged
 _predicted_roles.py  predicts each workload's role in a canary
 pending_restarts.py  says which restarts a rollout waits for; whole_restarts.py names those without a first pod
 evidence.py          says what each pod proves about a value, with _holds.py, _slow_probes.py and notify_checks.py
@@ -11,3 +11,5 @@ _present_value.py    says whether checks or pods already fail with the value fro
 _obstacles.py        reads from Events why a workload gets no new pods
 crashes.py           finds workloads that fail with a version, as does hung_pods.py; gather_crashes.py reads for both
 """
+
+from statefulset import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

@@ -31,7 +31,7 @@ class PendingRestarts:
 
     def concern(self, rollout: Rollout) -> bool:
         """Return whether `add_to` could add anything, so that the consumers are worth a request."""
-        return not (rollout.tried or rollout.is_held) and bool(self._workloads or _asking(rollout))
+        return not (rollout.tried or rollout.awaits_applier) and bool(self._workloads or _asking(rollout))
 
     def add_to(self, rollout: Rollout, consumers: Consumers) -> Rollout:
         """Return the rollout with the pods that it waits for, and with those that nothing will restart."""
@@ -85,7 +85,7 @@ def _workload_of(consumer: Consumer) -> _Workload:
 
 def _why_kept(consumer: Consumer) -> str:
     """Return why the rollout does not wait for a pod that asks to be replaced, or "" if it does."""
-    if consumer.unnamed:  # or another team could hold the owner's pipeline up
+    if consumer.unnamed:  # or another team could delay the owner's pipeline
         return _UNNAMED
     if consumer.kind in JOB_KINDS:
         return "the pod of a Job completes with the value that it has"

@@ -61,7 +61,7 @@ class Record:
         return self
 
     history, mark = (), ""
-    is_held, is_applied, needs_clearance, applying, kept, kept_trial = False, False, False, None, None, None
+    awaits_applier, is_applied, needs_clearance, applying, kept, kept_trial = False, False, False, None, None, None
     """Tests of appliers and of the history use the real store."""
 
     @property

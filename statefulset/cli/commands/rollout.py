@@ -148,7 +148,7 @@ def _without_undo(progress: Rollout, reverted: Canary | None) -> Rollout:
 
 
 def _is_behind(progress: Rollout) -> bool:
-    is_waiting = progress.tried or progress.is_held or bool(progress.restarting)
+    is_waiting = progress.tried or progress.awaits_applier or bool(progress.restarting)
     return is_waiting or any(pod.reason and pod.connected for pod in progress.counted)
 
 
@@ -159,7 +159,7 @@ def _has_ended(progress: Rollout) -> bool:
 
 def _is_refused(progress: Rollout) -> bool:
     """Return whether pods ask for the secret, and it is certain that none of them will get it."""
-    return bool(progress.refused) and not (progress.unlisted or progress.tried or progress.is_held)
+    return bool(progress.refused) and not (progress.unlisted or progress.tried or progress.awaits_applier)
 
 
 def _is_undo_on_its_way(progress: Rollout) -> bool:
@@ -169,11 +169,11 @@ def _is_undo_on_its_way(progress: Rollout) -> bool:
 
 
 def _hint_at_pending_pod(progress: Rollout) -> None:
-    if progress.canary is not None and _is_held_up_by_pending_pod(progress, progress.canary):
+    if progress.canary is not None and _waits_for_pending_pod(progress, progress.canary):
         output.note(canaries.pending_hint(progress.name, progress.canary))
 
 
-def _is_held_up_by_pending_pod(progress: Rollout, canary: Canary) -> bool:
+def _waits_for_pending_pod(progress: Rollout, canary: Canary) -> bool:
     """Return whether a new pod may be Pending for longer than a normal start takes."""
     is_pending = not progress.waiting or any(workload.reason == "pending" for workload in progress.waiting)
     return canary.is_replacing_pods and is_pending and time.time() - canary.since_ms / 1000 >= _NORMAL_START_SECONDS

@@ -1,8 +1,8 @@
 """`safe history` and `safe rollback`: list the versions of a secret, and restore one.
 
 During a canary, the other pods keep the version `before`. A version's `mark` says that its canary was `undone`, that it
-was `superseded` during its canary, or that the secret was `deleted` at that version. `Holders` says which pods use each
-version, and `may_go` that no pod can still need an older one.
+was `superseded` during its canary, or that the secret was `deleted` at that version. `VersionUsage` says which pods use
+each version, and `may_go` that no pod can still need an older one.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from statefulset.client.errors import REFUSED, ClientError
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
-    from statefulset.rollouts.holders import Holders
+    from statefulset.rollouts.version_usage import VersionUsage
 
 MAX_NAMES_SHOWN = 5
 """The number of pods or reasons that are named for a version. --json has all of them."""
@@ -53,7 +53,7 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
     with options.client(timeout) as client:
         query = queries.HistoryQuery(consistency=options.consistency(local))
         answer = client.get(routes.HISTORY, name, query)
-        usage = _find_holders(client, answer.data, as_json) if pods else None
+        usage = _find_usage(client, answer.data, as_json) if pods else None
         if usage is not None and usage.newest > answer.data.versions[0].version:
             answer = client.get(routes.HISTORY, name, query)  # a write or an undo came between, and its pods need a row
         # Mention NotReady Kubernetes nodes only if no pod on such a node is named already.
@@ -92,7 +92,7 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
     answers.note_stale(answer.stale)
 
 
-def _with_pods(version: Version, usage: Holders) -> dict[str, Any]:
+def _with_pods(version: Version, usage: VersionUsage) -> dict[str, Any]:
     """Return a version as JSON, with the pods that use it and those that may."""
     return to_json(version) | {
         "pods": usage.pods.get(version.version, []),
@@ -100,7 +100,7 @@ def _with_pods(version: Version, usage: Holders) -> dict[str, Any]:
     }
 
 
-def _find_holders(client: Client, secret_history: History, as_json: bool) -> Holders:
+def _find_usage(client: Client, secret_history: History, as_json: bool) -> VersionUsage:
     """Find out from all nodes which pods use which version of a secret. Raises ClientError.
 
     The sidecars' reports show whether applications were notified. If the user may not list them, the result marks that
@@ -109,7 +109,7 @@ def _find_holders(client: Client, secret_history: History, as_json: bool) -> Hol
     from statefulset.advice import unread_fields
     from statefulset.client import merge
     from statefulset.rollouts import evidence, kept_values, rollouts
-    from statefulset.rollouts.holders import holders
+    from statefulset.rollouts.version_usage import usage_of
 
     name = secret_history.name
     receipts = None
@@ -123,7 +123,7 @@ def _find_holders(client: Client, secret_history: History, as_json: bool) -> Hol
     except ClientError as error:
         if error.code != "forbidden":
             raise
-    usage = holders(rollout, receipts, consumers, _undone_versions(secret_history))
+    usage = usage_of(rollout, receipts, consumers, _undone_versions(secret_history))
     if usage.may_go and usage.pods:
         if secret_history.versions[0].version != usage.newest:  # it was written meanwhile
             usage.unknown.append(f"which fields version {usage.newest} has changed")
@@ -159,7 +159,7 @@ def _not_ready_nodes(client: Client) -> list[str]:
     return sorted({pod.machine for pod in (cluster.own() if cluster else ()) if pod.abandoned})
 
 
-def _describe_pods(usage: Holders, version: int) -> str:
+def _describe_pods(usage: VersionUsage, version: int) -> str:
     """Describe the pods that use a version, for the PODS column.
 
     The `perhaps` pods started with an older version. They use this one if a container has restarted since, which their
@@ -173,7 +173,7 @@ def _describe_pods(usage: Holders, version: int) -> str:
     return f"{text}; after a container restart also {few_pods(perhaps, MAX_NAMES_SHOWN)}" if perhaps else text
 
 
-def _describe_older_versions(usage: Holders) -> str:
+def _describe_older_versions(usage: VersionUsage) -> str:
     """Explain whether the values of older versions can be revoked, or which pods may still need them.
 
     `stranded` has the pods on NotReady Kubernetes nodes. They may still run, until the out-of-service taint confirms
@@ -199,7 +199,7 @@ def _describe_older_versions(usage: Holders) -> str:
     return "\n".join(lines)
 
 
-def _advise_on_revoking(usage: Holders) -> list[str]:
+def _advise_on_revoking(usage: VersionUsage) -> list[str]:
     """Return the exceptions and then the verdict on other values, once all pods have the newest version."""
     revocable = "any other value"
     kept = ""

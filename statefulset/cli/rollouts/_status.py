@@ -22,7 +22,7 @@ def print_progress(progress: Rollout, story: CanaryStory | None, last_state: str
     """Print what has changed since the last poll, and return the present state in words. `now` is monotonic."""
     summary = summarize(progress)
     state = "\n".join([summary, *_describe_blocking(progress)])
-    if story is not None and progress.tried and not progress.is_held:
+    if story is not None and progress.tried and not progress.awaits_applier:
         for line in story.tell(progress, summary, now):
             output.note(line)
     elif state != last_state:
@@ -54,7 +54,9 @@ def _print_untried(progress: Rollout) -> None:
         output.say(canaries.describe_untried(progress.version, no_canary=True))
     elif progress.untried:
         skipped = "its canary was skipped, so pods will get this version untested"
-        output.say(skipped if progress.unused or progress.is_held else canaries.describe_untried(progress.version))
+        output.say(
+            skipped if progress.unused or progress.awaits_applier else canaries.describe_untried(progress.version)
+        )
     for line in (*canaries.describe_skipped(progress.skipped), *progress.unproved):
         output.say(line)
 
@@ -88,7 +90,7 @@ def note_what_is_awaited(progress: Rollout) -> None:
 def warn_of_failing_applier(progress: Rollout) -> None:
     """Warn that the version may not work although all pods have it. A change that waits is reported as such."""
     applier_pods = (pod for pod in progress.pods if pod.outside_canary and not pod.pinned)
-    if not progress.is_held and any(pod.connected and pod.well is False for pod in applier_pods):
+    if not progress.awaits_applier and any(pod.connected and pod.well is False for pod in applier_pods):
         output.note(
             f"warning: the applier of {progress.name} fails its check, so the system that it updates may refuse the "
             "current login, or accept a retired one"

@@ -20,7 +20,7 @@ def summarize(progress: Rollout) -> str:
     """Summarize the rollout in one line, with what its canary waits for."""
     awaited = _awaited(progress)
     waiting = f"; waiting: {canaries.describe_workloads(awaited)}" if awaited else ""
-    if progress.is_held:
+    if progress.awaits_applier:
         cause = applier_cause(progress)
         why = f" (the applier {APPLIER_CAUSES.get(cause, cause)})" if cause else ""
         waiting += f"; applications do not get it until the applier confirms it{why}: safe get {progress.name}"
@@ -52,7 +52,7 @@ def _whose(progress: Rollout) -> str:
 
 def applier_cause(progress: Rollout) -> str:
     """Return why the applier holds the newest version back; "" if it does not, or has only just been asked."""
-    return progress.applying.cause if progress.applying and progress.is_held else ""
+    return progress.applying.cause if progress.applying and progress.awaits_applier else ""
 
 
 def _summarize_pods(progress: Rollout) -> str:
@@ -98,9 +98,9 @@ def on_undone_version(progress: Rollout) -> list[Standing]:
 def _describe_stage(canary: Canary, pods: list[Standing]) -> str:
     total = output.counted(len(pods), "pod")
     if canary.is_paused:
-        holders = sum(1 for pod in pods if pod.version == canary.version and not pod.outside_canary)
-        verb = "has" if holders == 1 or len(pods) == 1 else "have"
-        return f"in a paused canary: {holders} of {total} {verb} it"
+        recipients = sum(1 for pod in pods if pod.version == canary.version and not pod.outside_canary)
+        verb = "has" if recipients == 1 or len(pods) == 1 else "have"
+        return f"in a paused canary: {recipients} of {total} {verb} it"
     if canary.is_replacing_pods:
         started = sum(1 for pod in pods if pod.started_on_trial)
         return f"{_describe_restarts(canary)}: {started} of {total} started with it"

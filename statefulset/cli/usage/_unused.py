@@ -62,12 +62,12 @@ def survey(client: Client, secrets: Sequence[Secret]) -> Survey:
         message = f"the workloads cannot be listed: {error}"
         raise ClientError(message, code="unavailable", exit_code=UNAVAILABLE, hint="try again") from None
     result = Survey(unchecked_kinds=workloads.unchecked_kinds)
-    holders = _Holders(client)
+    usage = _Usage(client)
     for secret in candidates:
         if workloads.demand.includes(secret):
             continue
-        is_held, why_unknown = holders.look_up(secret.name)
-        if is_held:
+        is_used, why_unknown = usage.look_up(secret.name)
+        if is_used:
             continue
         gaps = workloads.gaps(secret)
         if why_unknown:
@@ -84,12 +84,12 @@ def _is_only_for_workloads(secret: Secret) -> bool:
     return not secret.deleted and not secret.applier and secret.name not in BOOKKEEPING_SECRETS
 
 
-class _Holders:
+class _Usage:
     """Asks the store nodes which secrets pods hold: all at once, or one by one for a user who has only a namespace."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._held: set[str] | None = None
+        self._used: set[str] | None = None
         self._absent: list[str] = []
         try:
             self._list_sidecars()
@@ -105,22 +105,22 @@ class _Holders:
         answered = {status.data.node for status in statuses if status.server in servers}
         self._absent = sorted(members - answered)
         sidecars = merge.sidecars(sidecar for answer in lists for sidecar in answer.data)
-        self._held = set()
+        self._used = set()
         for sidecar in sidecars:
             if not sidecar.left:
-                self._held.update(sidecar.placed, sidecar.want, sidecar.named, sidecar.former, sidecar.started or ())
+                self._used.update(sidecar.placed, sidecar.want, sidecar.named, sidecar.former, sidecar.started or ())
 
     def look_up(self, name: str) -> tuple[bool, str]:
         """Return whether a pod is known to hold the secret, and why that knowledge is incomplete, if it is."""
-        if self._held is not None:
-            return name in self._held, _describe_absent(self._absent)
+        if self._used is not None:
+            return name in self._used, _describe_absent(self._absent)
         time.sleep(_PAUSE_SECONDS)
         try:
             rollout = rollouts.ask(self._client, name)
         except ClientError as error:
             return False, error.message
-        is_held = any(pod.counts or pod.in_use for pod in rollout.pods)
-        return is_held, _describe_absent(rollout.absent)
+        is_used = any(pod.counts or pod.in_use for pod in rollout.pods)
+        return is_used, _describe_absent(rollout.absent)
 
 
 def _describe_absent(members: Sequence[str]) -> str:

@@ -39,8 +39,8 @@ class CanaryRestarts:
         orders = [first for first in restart_evictions.orders(canary) if first.namespace == namespace.name]
         awaited = [each for name, each in restart_evictions.awaited_stateful_sets(canary) if name == namespace.name]
         accounts = admitted.get(namespace.name)
-        # A version is held, and cannot be tried, until it has been applied to the secret's external system.
-        if not (orders or awaited or accounts) or self._versions.is_held(secret):
+        # A version cannot be tried until it has been applied to the secret's external system.
+        if not (orders or awaited or accounts) or self._versions.awaits_applier(secret):
             return
         for first in orders:
             if first.restart:  # the workload cannot spare a pod, and holds or is needed for a pause
@@ -59,7 +59,7 @@ class CanaryRestarts:
     def _report_unready(
         self, namespace: Namespace, receipts: Receipts, workload: Workload, secret: str, canary: Canary
     ) -> None:
-        """Report the pods that hold a StatefulSet up, while the replacement of one would become its first pod."""
+        """Report the pods that block a StatefulSet, while the replacement of one would become its first pod."""
         pods = [pod for pod in namespace.pods if plan.controller_of(pod) == workload]
         reported = (receipts.get(pod["name"]) for pod in pods)
         if all(each and restart_canary.waits_for(each, secret, canary.version) for each in reported):
@@ -111,7 +111,7 @@ class CanaryRestarts:
     ) -> bool:
         """Delete an unready pod that may lack a field which the canary adds, and return whether it was deleted.
 
-        Only a new pod can get that field. This one would hold up its workload's update, and with it the canary.
+        Only a new pod can get that field. This one would block its workload's update, and with it the canary.
         """
         if workload[0] not in WORKLOADS or merge.is_foreign(receipt, secret) or merge.missing_secrets(receipt):
             return False

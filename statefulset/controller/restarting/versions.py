@@ -72,7 +72,7 @@ class Versions:
             return secret.applying.released <= version
         return _before_trial(secret) is None and secret.version <= version
 
-    def is_held(self, name: str) -> bool:
+    def awaits_applier(self, name: str) -> bool:
         """Return whether the newest version is withheld from applications until the secret's applier has applied it."""
         secret = self._secret(name)
         return bool(secret and secret.applying and secret.applying.released < secret.version)
@@ -221,6 +221,10 @@ class Versions:
         if name not in self._histories:
             self._histories[name] = () if self._secret(name) is None else self._store.get(routes.HISTORY, name).versions
         return self._histories[name]
+
+    def is_held(self, name: str) -> bool:
+        """The released name of `awaits_applier`."""
+        return self.awaits_applier(name)
 
 
 def _started_by_choice(receipt: Sidecar) -> list[tuple[str, int]]:

@@ -103,16 +103,16 @@ def _census(facts: Facts) -> Census:
 
 def _check_former_store(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Finding]:
     """Report pods that kept the files of a lost store. It is a failure if they request those secrets by name."""
-    if not (holders := [sidecar for sidecar in present if sidecar.former]):
+    if not (with_former := [sidecar for sidecar in present if sidecar.former]):
         return
-    pods = sorted(map(full_name, holders))
-    names = sorted({name for sidecar in holders for name in sidecar.former})
+    pods = sorted(map(full_name, with_former))
+    names = sorted({name for sidecar in with_former for name in sidecar.former})
     what = f"{output.counted(len(pods), 'pod holds', 'pods hold')} secrets of a former store ({few(names)})"
     remedy = (
         f"restore its backup: {commands.safe(facts, 'backup restore FILE')} ({DOCS}/backup.md#restore); without a "
         "backup, put the secrets again. Until then, do not recreate these pods: new ones would not get the secrets"
     )
-    fails = any(name in sidecar.former for sidecar in holders for name in _overdue_secrets(facts, sidecar))
+    fails = any(name in sidecar.former for sidecar in with_former for name in _overdue_secrets(facts, sidecar))
     yield Finding("sidecars", "FAIL" if fails else "warn", f"{what}: {few(pods)}", remedy)
 
 

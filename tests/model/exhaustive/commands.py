@@ -382,7 +382,7 @@ async def next_wave(world, intent, has_hold=False):
     if (
         not canary
         or record.deleted
-        or record.is_held
+        or record.awaits_applier
         or (not canary.pods and (record.attributes.window[0] or 0) > world.now_ms)
     ):
         raise NotApplicable

@@ -160,7 +160,7 @@ def is_open(window: tuple[int | None, int | None], now_ms: int) -> bool:
 def released_version_has_expired(step: Step) -> bool:
     """While a version waits for the applier, the one that pods keep has its own window."""
     record = step.after.record
-    released = record and record.is_held and step.done.intent.known.get(record.applying.released)
+    released = record and record.awaits_applier and step.done.intent.known.get(record.applying.released)
     return bool(released) and not is_open((None, released.window[1]), step.after.now_ms)
 
 

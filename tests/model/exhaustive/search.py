@@ -217,7 +217,7 @@ def _shape(view: View) -> tuple:
         return tuple(version.fields), distinct, settings, tuple(map(bool, attributes.window)), progress
 
     canary = view.record.trying
-    applier = bool(view.record.attributes.applier), bool(view.record.applying), view.record.is_held
+    applier = bool(view.record.attributes.applier), bool(view.record.applying), view.record.awaits_applier
     stage = canary and (canary.wave, bool(canary.pods), canary.contents, canary.is_paused)
     return tuple(map(of_version, view.versions)), applier, stage
 

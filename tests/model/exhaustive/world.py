@@ -223,7 +223,7 @@ class World:
         trial = None if record.trying is None else self._version(record)
         applier_files = self._files(record, APPLIER, APPLIER) if record.attributes.applier else None
         files = {pod: self._files(record, pod) for pod in PODS}
-        kept = (record.released(), record.released_trial()) if record.is_held else ()
+        kept = (record.released(), record.released_trial()) if record.awaits_applier else ()
         released = (frozenset(self.fields_of(one).values() if one and one.version else ()) for one in kept)
         return View(record, settled, trial, files, self.now_ms, applier_files, *released)
 

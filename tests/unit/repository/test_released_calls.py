@@ -11,7 +11,7 @@ from node.canaries.progress import Admission
 from node.canaries.report import PROBLEM_RANK, EligiblePod
 from node.canaries.startup import StartupStage
 from node.canaries.trial import Trial
-from node.delivery.subscriber import Send
+from node.delivery.subscriber import Send, Subscriber, Subscription
 from node.model import pods
 from node.store.canary import Wave
 from node.store.rules import Fate, Row
@@ -77,3 +77,10 @@ def test_startup_stage_decides_from_pods_and_their_health(monkeypatch, by_keywor
         assert cluster.create("web-1").start().versions == [2] and cluster.outcome == "running"
         old.delete()
     assert cluster.finish() == outcome
+
+
+def test_versions_of_a_subscriber_can_be_read_and_set_as_held():
+    subscriber = Subscriber(1, Subscription("shop", "web", "web-1", "i"), held={"shop/db": 1}, wall_ms=0, stale=False)
+    assert subscriber.held == {"shop/db": 1}
+    subscriber.held = {"shop/db": 2}
+    assert subscriber.versions == {"shop/db": 2}

@@ -211,10 +211,10 @@ def rotate_now(world):
 
 @event("rotate --force")
 def rotate_force(world):
-    is_held = world.member.record and world.member.record.is_held
+    awaits_applier = world.member.record and world.member.record.awaits_applier
     text, ledger = change(world, f"rotate {NAME} --force"), world.ledger
     ledger.give_up(ledger.known, was_told=is_warned(world, text))
-    world.require(not is_held or "applier, so logins" in text, "safe does not warn that the applier is skipped")
+    world.require(not awaits_applier or "applier, so logins" in text, "safe does not warn that the applier is skipped")
     ledger.forced |= "applier, so logins" in text
     ledger.is_lost &= "from a lost store" not in text
 

@@ -48,7 +48,7 @@ def _check_idle_applier(world: World) -> None:
         return
     settled, now_ms = record.settled(), world.outside.clock.wall_ms()
     begins, ends = (record if settled.version == world.outside.job.version else settled).attributes.window
-    if record.is_held and not (begins or 0) <= now_ms < (ends or now_ms + 1):
+    if record.awaits_applier and not (begins or 0) <= now_ms < (ends or now_ms + 1):
         files = world.pods[APPLIER].files
         world.require(in_use in logins_in(files), "the applier lacks the login in use while nothing can be released")
         delivered = {login_of(pod.files) for pod in world.applications} | ledger.used | {in_use, None}
@@ -145,7 +145,7 @@ def _makes_room(world: World) -> bool:
     for _ in range(MAX_CHORES):
         if _lacks_room(world):
             record, login = world.member.record, login_of(world.outside.job.files)
-            is_on_trial = bool(record.trying) and not record.is_held
+            is_on_trial = bool(record.trying) and not record.awaits_applier
             may_fail = is_on_trial or login is None or is_refused(login)
             world.require(may_fail or login in world.outside.accepted, "a released login waits for room")
             if not record.trying and record.attributes.has_expired(world.outside.clock.wall_ms()):

@@ -81,12 +81,12 @@ class Pod:
     def receipt(self) -> Receipt:
         sidecar, record, wall_ms = self.sidecar, self.cluster.record, int(self.cluster.now * 1000)
         assert sidecar is not None
-        version = max(sidecar.version_due(record, wall_ms).version, sidecar.held.get(NAME, 0))
+        version = max(sidecar.version_due(record, wall_ms).version, sidecar.versions.get(NAME, 0))
         if version not in self.versions:
             self.versions.append(version)
         others = [self.cluster.store.get(name) for name in self.cluster.other_secrets]
         other_versions = {other.name: sidecar.version_due(other, wall_ms).version for other in others}
-        sidecar.held = sidecar.placed = {NAME: version, **other_versions}
+        sidecar.versions = sidecar.placed = {NAME: version, **other_versions}
         index = max(each.index for each in (record, *others))
         sidecar.is_new, sidecar.index, sidecar.at_ms = False, index, wall_ms
         sidecar.report = m.Report(**{"told": index, **self.report})

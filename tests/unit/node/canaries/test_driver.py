@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, NODE_AWAY_SECONDS
-from node.canaries.holders import MAX_HOLDERS, holdings
+from node.canaries.recipients import MAX_RECIPIENTS, find_trial_pods
 from node.certificates.trials import TrialChecker
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import RECEIPTS_PER_TURN
@@ -220,6 +220,6 @@ async def test_report_on_thousands_of_pods_yields_to_the_event_loop_and_loses_no
         await asyncio.sleep(0)
     report = reporting.result()
     assert turns > (len(receipts) + len(world.departed)) // RECEIPTS_PER_TURN
-    assert len(report.holders) == MAX_HOLDERS
-    assert report.holders == holdings(record, receipts, int(world.now * 1000)).holders
+    assert len(report.recipients) == MAX_RECIPIENTS
+    assert report.recipients == find_trial_pods(record, receipts, int(world.now * 1000)).recipients
     assert report.departures[0].pod == f"shop/{receipts[-1].pod}"

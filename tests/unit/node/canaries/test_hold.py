@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from node.canaries._hold_facts import Holds
 from node.canaries._seen import Seen
 from node.canaries.health import Listing
-from node.canaries.holders import Holdings
+from node.canaries.recipients import TrialPods
 from node.canaries.report import build_report
 from node.canaries.trial import Trial
 from node.kube.census import Census
@@ -291,7 +291,7 @@ def test_a_rotation_begins_with_the_held_pod_if_it_changes_the_current_value(
     census = Census(None, "", None)
     pods = [census._parse_pod(pod.object) for pod in Team().shop.listed]
     record = replace(make_record(contents="step"), rotation=Rotation(rotated_ms=1, step=step))
-    report = build_report(record, [], held=Holdings(candidates=("shop/default",)))
+    report = build_report(record, [], held=TrialPods(candidates=("shop/default",)))
     listing = Listing(pods, began=0.0, may_restart=(("shop", True),))
     seen = Seen(
         record=record,

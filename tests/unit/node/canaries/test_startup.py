@@ -9,8 +9,8 @@ import pytest
 from msgspec.structs import replace
 
 from node.canaries.health import MIN_STARTUP_SECONDS, Listing
-from node.canaries.holders import Holdings
 from node.canaries.progress import NO_POD_SECONDS, PROGRESS_TIMEOUT_SECONDS, Admission
+from node.canaries.recipients import TrialPods
 from node.canaries.report import build_report
 from node.canaries.startup import STALLED_SECONDS
 from node.canaries.trial import Trial
@@ -194,7 +194,7 @@ def test_rotation_step_is_tried_at_startup_if_it_changes_the_current_value(
     cluster.create("web-0").start()
     listing = Listing([Census(None, "", None)._parse_pod(cluster.listed[0].object)], 0.0, "", (("shop", True),))
     record = replace(make_record(contents="step"), rotation=Rotation(rotated_ms=1, step=step))
-    heard, trial = {"safe-0": build_report(record, [], held=Holdings(candidates=("shop/web",)))}, Trial()
+    heard, trial = {"safe-0": build_report(record, [], held=TrialPods(candidates=("shop/web",)))}, Trial()
     assert trial.decide(record, heard, listing, 0.0, restarts=True) is None
     admission = trial.decide(record, heard, listing, NO_POD_SECONDS, restarts=True)
     assert admission == (Admission(1, account=expected) if expected else Admission(OVER, untried=True))

@@ -94,7 +94,7 @@ def idle(world):
 
 
 def confirm(world, subscriber, error=""):
-    world.hub.record_receipt(subscriber.id, m.Receipt(world.source.index, dict(subscriber.held), error, 1), 1)
+    world.hub.record_receipt(subscriber.id, m.Receipt(world.source.index, dict(subscriber.versions), error, 1), 1)
 
 
 def test_a_sidecar_may_move_only_after_it_has_confirmed_a_change(world, idle):

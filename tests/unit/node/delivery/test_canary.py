@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.canaries.holders import holdings
+from node.canaries.recipients import find_trial_pods
 from node.delivery.receipts import Receipt
 from node.delivery.rollout import ASSUME_HEALTHY_AFTER_MS, SHUTDOWN_GRACE_MS, standing_of
 from node.model.attributes import NONE
@@ -145,7 +145,7 @@ def test_health_from_before_the_version_arrived_does_not_count(world: Any, obsta
     def health(told: int, index: int = arrived) -> tuple[bool | None, bool]:
         world.hub.record_receipt(number, m.Receipt(index, placed, "", NOW, m.Report(told=told)), NOW)
         record, receipt = world.source.get("shop/db"), dataclasses.replace(world.receipts()[0], pod_uid="uid")
-        return standing_of(record, receipt, NOW, False, index).well, holdings(record, [receipt], NOW).holders[
+        return standing_of(record, receipt, NOW, False, index).well, find_trial_pods(record, [receipt], NOW).recipients[
             0
         ].confirmed
 

@@ -29,7 +29,7 @@ def join(world, **more):
 
 def held(world, number):
     world.run()
-    return set(world.hub._subscribers[number].held)
+    return set(world.hub._subscribers[number].versions)
 
 
 def test_namespaces_take_turns_and_older_secrets_come_first(world, four):

@@ -76,7 +76,7 @@ def test_scheduled_rotation_is_listed_until_it_has_passed(world, overlap):
 def test_applier_is_not_held_for_a_version_that_waits_for_it():
     store = rotations.ApplierWorld()
     store.rotate()
-    assert store.record.is_held
+    assert store.record.awaits_applier
     held = {rotations.NAME: store.record.version}
     applier = Subscriber(1, Subscription("shop", "applier", "applier-0", "1", holds=True), held, 0, False)
     assert _trials.of(applier, store.store) == {}

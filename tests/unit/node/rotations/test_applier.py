@@ -156,5 +156,5 @@ async def test_pods_that_hold_up_the_released_version_are_tracked_while_another_
     world.disconnect("web")
     del world.listed["web"]
     await world.run(passes=8)
-    assert world.record.is_held and "shop/web" not in slots_full_error(world.record, world.wall_ms()).message
+    assert world.record.awaits_applier and "shop/web" not in slots_full_error(world.record, world.wall_ms()).message
     assert world.record.released().rotation.confirmed_ms

@@ -11,7 +11,7 @@ from statefulset.injector.annotations import read_options
 from statefulset.injector.patch import InjectorSettings, patch
 from statefulset.rollouts import census
 from statefulset.rollouts.census import Census, Consumers, Pod
-from statefulset.rollouts.holders import holders
+from statefulset.rollouts.version_usage import usage_of
 
 from ....fakes import machines
 from ..client.answers import NODES, accounted, answer, pod, sidecar
@@ -65,13 +65,13 @@ def test_existing_disconnected_pod_is_awaited_while_a_member_is_absent():
 def test_unreported_pod_that_need_not_be_connected_is_listed_but_not_awaited():
     found = accounted(following=[live(), live("ending", leaving=True)], nodes=NODES)
     assert found.complete and [each.pod for each in found.pods] == ["p"]
-    assert not holders(found, []).may_go
+    assert not usage_of(found, []).may_go
 
 
 def test_a_stranded_pod_is_still_named_after_the_nodes_have_forgotten_it():
     found = accounted(following=[live(machine="m2", leaving=True)], nodes=NODES)
     assert found.complete and found.as_json()["stranded"] == ["a/p"]
-    assert holders(found, []).stranded == {"m2": ["a/p"]}
+    assert usage_of(found, []).stranded == {"m2": ["a/p"]}
 
 
 @pytest.mark.parametrize(
@@ -80,16 +80,16 @@ def test_a_stranded_pod_is_still_named_after_the_nodes_have_forgotten_it():
 )
 def test_stranded_pod_with_the_newest_version_does_not_block_retirement(last, told, may_go):
     found = accounted(pod(connected=False, **last), following=[live(machine="m2")])
-    assert found.complete and holders(found, [sidecar(told=told)]).may_go == may_go
+    assert found.complete and usage_of(found, [sidecar(told=told)]).may_go == may_go
 
 
 def test_init_only_pods_are_compared_with_the_running_pods():
     read = pod("job", version=1, connected=False)
-    assert holders(accounted(inits=[read]), []).may_go, "none of its service account runs"
-    assert not holders(accounted(inits=[read], grants=("a/y",)), []).may_go, "its service account was not listed"
-    assert not holders(accounted(inits=[read], once=[live("other", created_ms=99)]), []).may_go
-    assert "which version a/p read once" in holders(accounted(once=[live()]), []).unknown[0], "the silent member knows"
-    assert holders(accounted(once=[live(created_ms=99)]), []).may_go, "it was created after the last change"
+    assert usage_of(accounted(inits=[read]), []).may_go, "none of its service account runs"
+    assert not usage_of(accounted(inits=[read], grants=("a/y",)), []).may_go, "its service account was not listed"
+    assert not usage_of(accounted(inits=[read], once=[live("other", created_ms=99)]), []).may_go
+    assert "which version a/p read once" in usage_of(accounted(once=[live()]), []).unknown[0], "the silent member knows"
+    assert usage_of(accounted(once=[live(created_ms=99)]), []).may_go, "it was created after the last change"
 
 
 def with_lists(*lists, stale=False):
@@ -115,7 +115,7 @@ def test_most_recent_pod_list_of_an_absent_member_wins():
 @pytest.mark.parametrize("left", [{"counts": False}, {"counts": False, "init": True}])
 def test_a_pod_of_a_lost_member_that_is_not_waited_for_may_still_use_an_older_value(left):
     found = with_lists((1, [left]), (1, [left]))
-    assert found.complete and not holders(found, []).may_go
+    assert found.complete and not usage_of(found, []).may_go
 
 
 def test_census_overrides_the_pod_list_of_an_absent_member():
@@ -128,4 +128,4 @@ def test_pods_whose_names_are_hidden_are_compared_by_number(running, unknown):
     others = [Pod("bank", f"vault-{number}", "x", "m1", 1, False, False) for number in range(running)]
     found = accounted(amended(pod(), namespace=HIDDEN), following=others, nodes=NODES, grants=("*/*",))
     assert found.complete and found.current == 1 and not found.accounted
-    assert sum("is not connected" in each for each in holders(found, None).unknown) == unknown
+    assert sum("is not connected" in each for each in usage_of(found, None).unknown) == unknown

@@ -179,9 +179,9 @@ def of_version(version, poll, **canary):
 
 
 @pytest.mark.parametrize("end", [{"passed_version": 4}, {"untried": True}, {}])
-@pytest.mark.parametrize("is_held", [False, True])
-def test_first_writer_is_not_told_the_outcome_of_a_second_put(wait, end, is_held):
-    own = dataclasses.replace(WAVES[0], applying=made(Applying, released=1) if is_held else None)
+@pytest.mark.parametrize("awaits_applier", [False, True])
+def test_first_writer_is_not_told_the_outcome_of_a_second_put(wait, end, awaits_applier):
+    own = dataclasses.replace(WAVES[0], applying=made(Applying, released=1) if awaits_applier else None)
     code, lines = wait([own, of_version(4, WAVES[0]), Rollout(NAME, 4, [], [], **end)])
     assert (code, lines[-1]) == (0, "ended: version 2 was replaced by version 4")
 

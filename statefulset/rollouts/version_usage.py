@@ -29,7 +29,7 @@ MAX_HISTORY_VERSIONS: Final = 11
 
 
 @dataclass
-class Holders:
+class VersionUsage:
     """The pods that use each version of a secret, and the reasons why older values must stay valid."""
 
     newest: int
@@ -95,17 +95,17 @@ class Holders:
         )
 
 
-def holders(
+def usage_of(
     rollout: Rollout,
     receipts: Sequence[Sidecar] | None,
     consumers: Consumers | None = None,
     undone_versions: Collection[int] = (),
-) -> Holders:
+) -> VersionUsage:
     """Determine which version each pod uses, and what still depends on older versions.
 
     `receipts` are the sidecar reports of every node that responded, or None if the user may not list sidecars.
     """
-    result = Holders(rollout.version, undone_versions=undone_versions)
+    result = VersionUsage(rollout.version, undone_versions=undone_versions)
     by_pod = None if receipts is None else {full_name(receipt): receipt for receipt in merge.sidecars(receipts)}
     if rollout.tried:
         result.needed.append(f"version {rollout.version} is in a canary, which can still be undone")
@@ -113,7 +113,7 @@ def holders(
         result.unknown.append(
             f"whether the applier accepts version {rollout.version}, which pods do not get until then"
         )
-    elif rollout.is_held:
+    elif rollout.awaits_applier:
         result.needed.append(f"version {rollout.version} waits for the applier, so new pods do not get it yet")
     reporting = _pods_with_current_reports(result, rollout, by_pod or {})
     updated = [pod for pod in reporting if _record_version(result, pod, rollout.name, by_pod)]
@@ -134,7 +134,7 @@ def holders(
     return result
 
 
-def _describe_unproved(result: Holders, rollout: Rollout, consumers: Consumers) -> list[str]:
+def _describe_unproved(result: VersionUsage, rollout: Rollout, consumers: Consumers) -> list[str]:
     lines = canaries.describe_skipped([each for each in rollout.skipped if each.reason != SLOW_PROBES])
     if pods := merge.few_pods(result.slowly_probed, evidence.MAX_NAMES_SHOWN):
         lines.append(f"not proved: that no probe fails in {pods}, whose probes can act later than a canary waits")
@@ -142,7 +142,10 @@ def _describe_unproved(result: Holders, rollout: Rollout, consumers: Consumers) 
 
 
 def _record_applications(
-    result: Holders, pods: Sequence[Standing], receipts: Mapping[str, Sidecar] | None, consumers: Mapping[str, Consumer]
+    result: VersionUsage,
+    pods: Sequence[Standing],
+    receipts: Mapping[str, Sidecar] | None,
+    consumers: Mapping[str, Consumer],
 ) -> None:
     """For the pods that have the newest version, record what shows that their applications work with it."""
     if receipts is None and not all(pod.pinned for pod in pods):
@@ -174,7 +177,7 @@ def _facts_with_newest(pod: Standing, receipt: Sidecar | None, consumer: Consume
     return facts._replace(started_with_value=has_started, names_secret=not pod.outside_canary)
 
 
-def _record_proof(result: Holders, name: str, facts: PodFacts) -> bool:
+def _record_proof(result: VersionUsage, name: str, facts: PodFacts) -> bool:
     """Record how a pod's application has tried the newest version. Return False if it has not."""
     proof = proof_of(facts)
     if proof.gap is Gap.UNCHECKED_SIGNAL:
@@ -186,7 +189,7 @@ def _record_proof(result: Holders, name: str, facts: PodFacts) -> bool:
     return proof.tries
 
 
-def _record_version(result: Holders, pod: Standing, secret: str, receipts: Mapping[str, Sidecar] | None) -> bool:
+def _record_version(result: VersionUsage, pod: Standing, secret: str, receipts: Mapping[str, Sidecar] | None) -> bool:
     """Record which version a pod uses, or why that is unknown. Return whether it is known to be the newest."""
     name = full_name(pod)
     used = pod.in_use if pod.pinned and pod.in_use else pod.version
@@ -214,7 +217,7 @@ def _record_version(result: Holders, pod: Standing, secret: str, receipts: Mappi
 
 
 def _pods_with_current_reports(
-    result: Holders, rollout: Rollout, receipts: Mapping[str, Sidecar]
+    result: VersionUsage, rollout: Rollout, receipts: Mapping[str, Sidecar]
 ) -> Iterator[Standing]:
     """Yield the pods whose reports are current. Record each other pod in `result` as stranded or unknown."""
     for pod in rollout.pods:
@@ -236,7 +239,7 @@ def _cause(pod: Standing) -> str:
 
 
 def _record_pod_without_version(
-    result: Holders, pod: Standing, secret: str, receipts: Mapping[str, Sidecar] | None
+    result: VersionUsage, pod: Standing, secret: str, receipts: Mapping[str, Sidecar] | None
 ) -> None:
     """Record a pod that has no version from this store, if it has or may have the value from a former store."""
     name = full_name(pod)
@@ -254,7 +257,7 @@ def _used_newest_before_loss(pod: Standing, receipt: Sidecar | None, newest: int
     if pod.pinned:
         return (pod.in_use or 0) >= newest
     # Use a temporary result to find out whether anything shows that the application was not notified.
-    scratch = Holders(newest)
+    scratch = VersionUsage(newest)
     _record_notification_state(scratch, full_name(pod), receipt)
     return (pod.version or 0) >= newest and scratch.may_go and proof_of(_facts_with_newest(pod, receipt, None)).tries
 
@@ -266,7 +269,7 @@ def _describe_init_pod(pod: Standing) -> str:
     return f"whether {full_name(pod)} is still running: it read version {pod.version} once, in mode init"
 
 
-def _record_unknown_start_version(result: Holders, name: str, receipt: Sidecar | None) -> None:
+def _record_unknown_start_version(result: VersionUsage, name: str, receipt: Sidecar | None) -> None:
     """Record a pinned pod that does not report which version it started with."""
     if receipt is not None and receipt.notify:
         result.needed.append(f"the application of {name} does not use version {result.newest}: {receipt.notify}")
@@ -274,7 +277,7 @@ def _record_unknown_start_version(result: Holders, name: str, receipt: Sidecar |
         result.unknown.append(f"which version the application of {name} started with: its sidecar does not report it")
 
 
-def _record_notification_state(result: Holders, name: str, receipt: Sidecar | None) -> None:
+def _record_notification_state(result: VersionUsage, name: str, receipt: Sidecar | None) -> None:
     """For a pod whose files have the newest version, record any reason why its application may not use it.
 
     `receipt.index` is the log index that the files reflect, and `told` that of the last change of which the application
@@ -288,3 +291,8 @@ def _record_notification_state(result: Holders, name: str, receipt: Sidecar | No
     elif receipt.told < receipt.index:
         pending = "its notification or health check is pending"
         result.needed.append(f"{name} has not confirmed version {result.newest} yet: {pending}")
+
+
+# Released names, which raftsafe itself no longer uses.
+Holders = VersionUsage
+holders = usage_of

@@ -1,4 +1,4 @@
-"""Finds the pods of one node that hold a version on trial, and the service accounts that could try it. Pure.
+"""Finds the pods of one node that have a version on trial, and the service accounts that could try it. Pure.
 
 The applier takes no part in the canary.
 """
@@ -15,17 +15,17 @@ from node.store.canary import admission_index
 from node.store.records import Record
 from sidecar.wire import names
 
-MAX_HOLDERS: Final = 1000
+MAX_RECIPIENTS: Final = 1000
 """Pods that one node reports for one canary. Kubernetes' health of any others is not checked."""
 MAX_CANDIDATES: Final = 32
 """Service accounts that one node reports for one canary."""
 
 
-class Holder(NamedTuple):
+class Recipient(NamedTuple):
     """A pod whose files have the version on trial."""
 
     uid: str
-    """From its verified token, so that a later pod with the same name is another holder."""
+    """From its verified token, so that a later pod with the same name is another recipient."""
     at_startup: bool
     """It reads the secret only at startup, and started with this version."""
     confirmed: bool
@@ -36,60 +36,67 @@ class Holder(NamedTuple):
     """False if its application names other secrets only."""
 
 
-class Holdings(NamedTuple):
-    """What `holdings` finds on one store node."""
+class TrialPods(NamedTuple):
+    """What `find_trial_pods` finds on one store node."""
 
-    holders: tuple[Holder, ...] = ()
+    holders: tuple[Recipient, ...] = ()
     candidates: tuple[str, ...] = ()
     """namespace/serviceaccount of connected pods whose replacements could try the version at startup."""
     restartable: tuple[str, ...] | None = None
-    """The UIDs of those pods; None if there are more than MAX_HOLDERS."""
+    """The UIDs of those pods; None if there are more than MAX_RECIPIENTS."""
     failing: tuple[str, ...] = ()
     """The UIDs of connected pods that report a problem without having the version."""
 
+    @property
+    def recipients(self) -> tuple[Recipient, ...]:
+        """The pods that have the version on trial. The field keeps its released name."""
+        return self.holders
 
-def holdings(record: Record, receipts: Iterable[Receipt], wall_ms: int) -> Holdings:
+
+def find_trial_pods(record: Record, receipts: Iterable[Receipt], wall_ms: int) -> TrialPods:
     """Return the pods that have the version on trial, and the service accounts that could try it at startup.
 
     `receipts` must include pods that have disconnected, because an init container exits before the application starts,
     and the sidecar of a failed Job exits with it.
     """
-    holders = []
+    recipients = []
     candidates = set()
     restartable = []
     failing = []
     for receipt in receipts:
         if not receipt.pod_uid or policy.is_applier(record, receipt.namespace, receipt.serviceaccount):
             continue
-        if holder := _holder(record, receipt, wall_ms):
-            holders.append(holder)
+        if recipient := _recipient(record, receipt, wall_ms):
+            recipients.append(recipient)
         elif _reports_problem(record, receipt):
             failing.append(receipt.pod_uid)
         if _is_candidate(record, receipt):
             candidates.add(f"{receipt.namespace}/{receipt.serviceaccount}")
             restartable.append(receipt.pod_uid)
-    return _within_limits(holders, candidates, restartable, failing)
+    return _within_limits(recipients, candidates, restartable, failing)
 
 
-def merge_holdings(parts: Sequence[Holdings]) -> Holdings:
-    """Combine the results of `holdings` for several sets of receipts into the result for all of them."""
-    holders = [holder for part in parts for holder in part.holders]
+def merge_trial_pods(parts: Sequence[TrialPods]) -> TrialPods:
+    """Combine the results of `find_trial_pods` for several sets of receipts into the result for all of them."""
+    recipients = [recipient for part in parts for recipient in part.recipients]
     candidates = {account for part in parts for account in part.candidates}
     restartable = [uid for part in parts for uid in part.restartable or ()]
-    merged = _within_limits(holders, candidates, restartable, [uid for part in parts for uid in part.failing])
+    merged = _within_limits(recipients, candidates, restartable, [uid for part in parts for uid in part.failing])
     return merged._replace(restartable=None) if any(part.restartable is None for part in parts) else merged
 
 
-def _within_limits(holders: list[Holder], candidates: set[str], restartable: list[str], failing: list[str]) -> Holdings:
-    """Return as many holders and candidates as a report may have. Sorts `holders`."""
+def _within_limits(
+    recipients: list[Recipient], candidates: set[str], restartable: list[str], failing: list[str]
+) -> TrialPods:
+    """Return as many recipients and candidates as a report may have. Sorts `recipients`."""
     # The pods that started with the version come first, so that the limit drops the others.
-    holders.sort(key=lambda holder: (not holder.at_startup, not holder.connected_seconds, holder.uid))
+    recipients.sort(key=lambda recipient: (not recipient.at_startup, not recipient.connected_seconds, recipient.uid))
     # The log stores a service account only if its name has the form of a secret's name.
-    return Holdings(
-        tuple(holders[:MAX_HOLDERS]),
+    return TrialPods(
+        tuple(recipients[:MAX_RECIPIENTS]),
         tuple(sorted(filter(names.is_secret, candidates))[:MAX_CANDIDATES]),
-        tuple(restartable) if len(restartable) <= MAX_HOLDERS else None,
-        tuple(failing[:MAX_HOLDERS]),
+        tuple(restartable) if len(restartable) <= MAX_RECIPIENTS else None,
+        tuple(failing[:MAX_RECIPIENTS]),
     )
 
 
@@ -114,8 +121,8 @@ def _guards(record: Record, receipt: Receipt) -> bool:
     return record.name.startswith(f"{receipt.namespace}/") or record.name in receipt.want or record.name in named
 
 
-def _holder(record: Record, receipt: Receipt, wall_ms: int) -> Holder | None:
-    """Return the pod as a Holder if it was admitted to the canary and has the version in its files; otherwise None."""
+def _recipient(record: Record, receipt: Receipt, wall_ms: int) -> Recipient | None:
+    """Return the pod as a Recipient if it was admitted to the canary and has the version in its files, or None."""
     canary = record.trying
     assert canary is not None
     if receipt.placed.get(record.name) != record.version:
@@ -131,7 +138,7 @@ def _holder(record: Record, receipt: Receipt, wall_ms: int) -> Holder | None:
     confirmed = healthy is True and receipt.mode != "init"
     connected_seconds = max(0, wall_ms - receipt.since_ms) // 1000 if receipt.connected else 0
     return (
-        Holder(receipt.pod_uid, at_startup, confirmed, connected_seconds, _uses(record, receipt))
+        Recipient(receipt.pod_uid, at_startup, confirmed, connected_seconds, _uses(record, receipt))
         if admitted_at
         else None
     )
@@ -149,3 +156,11 @@ def _is_candidate(record: Record, receipt: Receipt) -> bool:
 
 def _uses(record: Record, receipt: Receipt) -> bool:
     return policy.uses_secret(record.name, receipt.want, receipt.volume.named if receipt.volume else ())
+
+
+# Released names, which raftsafe itself no longer uses.
+MAX_HOLDERS: Final = MAX_RECIPIENTS
+Holder = Recipient
+Holdings = TrialPods
+holdings = find_trial_pods
+merge_holdings = merge_trial_pods
