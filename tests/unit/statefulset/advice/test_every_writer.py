@@ -93,7 +93,7 @@ class Shop:
 
     def safesecret(self, change):
         values = {field: value.encode() for field, value in change.fields.items()}
-        resource = manifest(NAME, seal(self.server.node.sealing.public, NAME, values), change.grants, KEPT, "Delete")
+        resource = manifest(NAME, seal(self.server.node.sealing.public, NAME, values), change.grants, KEPT, "Retain")
         resource["spec"] |= {
             key.replace("-every", "Every").replace("-before", "Before"): value for key, value in change.settings.items()
         }
