@@ -29,7 +29,8 @@ spec:
         - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
         - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
       resources:
-        requests: {cpu: 10m, memory: 8Mi}
+        # The CPU request is also a weight. With less, a busy host starves the web server until its probe fails.
+        requests: {cpu: {{ eq .mode "web" | ternary "100m" "10m" }}, memory: 8Mi}
       {{- if eq .mode "web" }}
       image: {{ .Values.web.image }}
       # The shell reports the key, so that the server needs no code for that.
