@@ -76,14 +76,13 @@ class Assignment:
 def decide_roles(secret: str, workloads: Sequence[WorkloadFacts], chosen: str = "") -> dict[str, Assignment]:
     """Return the role of each workload. `chosen` has been asked for the held pod already, and keeps that role."""
     roles = {each.name: _by_itself(each) for each in workloads}
-    holding = [each for each in workloads if each.holds and roles[each.name].role is Role.FIRST_POD]
+    restarted = set(with_role(roles, Role.FIRST_POD, Role.WHOLE_RESTART))
+    holding = [each for each in workloads if each.holds and each.name in restarted]
     own = [each for each in holding if _is_own(secret, each)]
     best_check = combined(each.check for each in holding)
     best_own_check = combined(each.check for each in own)
-    for each in workloads:
-        is_own = _is_own(secret, each)
-        is_restarted = roles[each.name].role in (Role.FIRST_POD, Role.WHOLE_RESTART)
-        if each.holds and is_restarted and _has_useless_check(each.check, is_own, best_check, best_own_check):
+    for each in holding:
+        if _has_useless_check(each.check, _is_own(secret, each), best_check, best_own_check):
             roles[each.name] = Assignment(Role.SKIPPED, CHECK_FAILS)
     candidates = [each for each in holding if roles[each.name].role is Role.FIRST_POD]
     if candidates and not chosen:
