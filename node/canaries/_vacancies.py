@@ -95,6 +95,8 @@ class Vacancies:
         return tuple(advanced)
 
     def _advance_one(self, canary: Canary, first: FirstPod, excused: Set[str], now: float) -> FirstPod | Rollback:
+        if first.uid in self.staying and first.workload not in self.views:
+            return first  # its sidecar is moving to another store node, so no report names the workload at the moment
         if first == canary.held_first:
             return self._advance_held(canary, first, now)
         if canary.is_paused and first.keeps_place:
@@ -134,9 +136,7 @@ class Vacancies:
         pod_exists = first.uid in self.staying
         if not pod_exists and not self._takes_part(first.workload, excused):
             return first._replace(uid="", evict="", evict_uid="", outcome="dropped")
-        view = self.views.get(first.workload)
-        if view is None:
-            return first  # the workload takes no part at the moment, but its pod still has the version
+        view = self.views[first.workload]
         if pod_exists and view.pod(first.uid) is None:
             return first  # the pod has left its workload, and still has the version
         return self._watch(first).advance_paused(first, view, now)

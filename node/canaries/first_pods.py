@@ -265,7 +265,7 @@ class FirstPodWatch:
 
     def _fill(self, first: FirstPod, view: WorkloadView, idle_seconds: float) -> FirstPod | Rollback:
         """Admit a new pod to the vacancy, or make room for one."""
-        new = _candidates(first, view)
+        new = _candidates(first, view) or _returned(first, view)
         if scheduled := [pod for pod in new if pod.scheduled]:
             pod = min(scheduled, key=lambda pod: (pod.created_ms, pod.name))
             self.phase = Phase.STARTING
@@ -340,7 +340,7 @@ def _give_up(first: FirstPod, why: str) -> Rollback:
 
 def _is_taken_away(pod: Pod, view: WorkloadView) -> bool:
     """Return whether a first pod needs a successor. One that has replaced the only old pod has none until it goes."""
-    is_only_pod = view.can_restart_safely and len(view.pods) == 1
+    is_only_pod = view.can_restart_safely and all(each is pod or is_leaving(each) for each in view.pods)
     return is_leaving(pod) if is_only_pod else is_disrupted(pod)
 
 
@@ -379,6 +379,14 @@ def _has_new_pod(first: FirstPod, view: WorkloadView) -> bool:
 def _candidates(first: FirstPod, view: WorkloadView) -> list[Pod]:
     """Return the pods that can fill a vacancy, once they are scheduled."""
     return [pod for pod in view.pods if pod.created_ms > first.after_ms and _has_no_files(pod, view)]
+
+
+def _returned(first: FirstPod, view: WorkloadView) -> list[Pod]:
+    """Return a former first pod that is Ready again, if no pod is left whose replacement could succeed it."""
+    staying = [pod for pod in view.pods if not is_leaving(pod)]
+    if any(pod.uid not in view.states for pod in staying):
+        return []
+    return [pod for pod in view.ready if pod.uid != first.evict_uid]
 
 
 def _has_no_files(pod: Pod, view: WorkloadView) -> bool:

@@ -155,7 +155,8 @@ class App:
             settings |= {"SAFE_VERIFY": f"http {REQUEST} within={WITHIN_SECONDS}", "SAFE_HOLD": "true"}
         variables = pod.object["spec"]["initContainers"][0]["env"]
         variables += [{"name": key, "value": value} for key, value in settings.items()]
-        vars(pod).update(revision=revision, since=self.site.now, started={}, trials={}, verified={}, sick_until=0)
+        vars(pod).update(revision=revision, since=self.site.now, started={}, trials={}, verified={})
+        pod.sick_until = pod.sidecar_down_until = 0
         self.pods.append(pod)
         self.created.append(pod)
 
@@ -207,8 +208,9 @@ class App:
             pod.report |= {"told": 0, "unwell": answer if age >= WITHIN_SECONDS else ""}
 
         pod.container["ready"] = age > self.warm_up and self.site.now >= pod.sick_until
-        pod.object["status"]["initContainerStatuses"][0]["ready"] = not pod.trials
-        status = str(pod.container["ready"] and not pod.trials)
+        is_sidecar_ready = not pod.trials and self.site.now >= pod.sidecar_down_until
+        pod.object["status"]["initContainerStatuses"][0]["ready"] = is_sidecar_ready
+        status = str(pod.container["ready"] and is_sidecar_ready)
         if pod.condition["status"] != status:
             pod.condition.update(status=status, lastTransitionTime=timestamp(self.site.now))
 

@@ -181,3 +181,20 @@ def test_a_worker_gets_no_warning_beside_a_web_server_that_holds(check):
     site.settle()
     worker.pods[0].object["spec"]["containers"][0]["readinessProbe"] = None
     assert ("Deployment shop/mailer may not notice" in write(site, wrong=False)) == (not check)
+
+
+def test_a_first_pod_whose_sidecar_restarts_while_the_last_old_pod_terminates_still_passes():
+    site, web, _ = shop(1)
+    write(site, wrong=False)
+    site.until(lambda: any(pod.verified for pod in web.created))
+    first = next(pod for pod in web.created if pod.verified)
+    site.now += 2
+    leaving = web.created[0]
+    site.listed.append(leaving)
+    leaving.terminate()
+    first.sidecar_down_until = site.now + 12
+    web.run_pods()
+    site.change_leader()
+    site.run(5)
+    site.listed.remove(leaving)
+    assert finish(site) == "passed"

@@ -17,7 +17,7 @@ MAX_STEPS = 900
 MAX_QUIET_COMMITS = 8
 """While no pod changes, a canary can still pass its waves and enter its last stage."""
 EVENTS = (
-    *("leader", "deploy", "kill", "sick") * 2,
+    *("leader", "deploy", "kill", "sick", "sidecar") * 2,
     *(
         "scale up",
         "scale down",
@@ -135,6 +135,8 @@ class Walk:
             for pod in app.pods:
                 if is_ready(pod) and NEW not in pod.started.values() and self.random.random() < 0.8:
                     pod.sick_until = site.now + 3 * steps
+        elif event == "sidecar" and app.ready:
+            app.ready[-1].sidecar_down_until = site.now + steps
         elif event.startswith("scale") or event == "budget":
             self._resize(event, app)
         else:

@@ -357,3 +357,20 @@ def test_a_pod_is_evicted_if_the_update_may_lose_one() -> None:
     team.shop.begin()
     team.assert_stopped_at_held_pod()
     assert team.web.restarted_at is None
+
+
+@pytest.mark.parametrize("steps", [0, 6], ids=["verified", "beside other first pods"])
+def test_a_new_leader_keeps_the_only_pod_while_it_moves_to_another_node(steps: int) -> None:
+    team = Team(1)
+    team.shop.begin()
+    team.shop.until(lambda: team.web.with_value == team.web.ready)
+    team.shop.run(steps)
+    (first,) = team.web.pods
+    team.shop.change_leader()
+    cut_off(first)
+    team.web.can_schedule = False  # or the model would start it again
+    team.shop.run(3)
+    assert team.shop.record.trying.first_pods[0].uid == first.uid
+    first.sidecar = first.kept_sidecar
+    team.web.can_schedule = True
+    team.assert_reached_all()
