@@ -128,7 +128,7 @@ def _errors_from(text: str, start: int, line_number: int) -> Iterator[tuple[int,
             line = structure.line_of(text[start:line_end], 0).rstrip(" \t\r")
             yield line_number, _assignment_error(line_number, line, assignment)
             errors += 1
-            has_open_quote = assignment is None and (line.count('"') % 2 or line.count("'") % 2)
+            has_open_quote = assignment is None and _opens_quote(line.partition("=")[2].lstrip())
             if has_open_quote or errors == _MAX_ERRORS:  # after an open quote, the next lines may be part of a value
                 return
         blank = _BLANK.match(text, line_end if assignment is None else assignment.end())
@@ -137,6 +137,11 @@ def _errors_from(text: str, start: int, line_number: int) -> Iterator[tuple[int,
         start = blank.end()
         if start == len(text):
             return
+
+
+def _opens_quote(value: str) -> bool:
+    """Return whether the first line of a value starts with a quote, and leaves it open."""
+    return value[:1] in ("'", '"') and value.count(value[0]) % 2 == 1
 
 
 def _error_for_all(errors: dict[int, ClientError]) -> ClientError:
@@ -191,15 +196,25 @@ def _assignment_error(number: int, line: str, assignment: re.Match[str] | None) 
         return usage(f"{where} has {what}", f"put the comment on its own line, {_OWN_FILE_HINT}")
     for part, what in ((name, "name"), (value, "value")):
         if part[:1] not in ("'", '"') and (character := saved_text.hidden(part) or saved_text.doubtful(part)):
-            return usage(f"{where} has {character} in its {what}", "delete it, or quote the value to keep it")
+            hint = "remove the invisible character or typographic quotes, or quote the value to keep them"
+            return usage(f"{where} has {character} in its {what}", hint)
     if "=" not in line:
         return usage(f"{where} has no =", "write NAME=VALUE; quote a value that has several lines")
     if name != name.rstrip() or value != value.lstrip():
-        return usage(f"{where} has a space next to its =", "delete it; quote a value that starts with a space")
+        return usage(f"{where} has a space next to its =", _spacing_hint(name.rstrip(), value.lstrip()))
     if not re.match(_NAME, line):
         what = "characters that a field name cannot contain" if name.isascii() else "letters other than A to Z"
         return usage(f"{where} has a name with {what}", f"rename it there; {FIELD_NAME_RULE}")
     return _value_error(where, value, assignment)
+
+
+def _spacing_hint(name: str, value: str) -> str:
+    """Return the hint for spaces around the `=`, with the remedy for whatever would be refused without them."""
+    hint = "remove the spaces around the =, or quote a value that starts with one"
+    if value.startswith("#") or _opens_quote(value):  # a comment, or a value that continues on the next line
+        return hint
+    remedies = [error.hint for _, error in _errors_from(f"{name}={value}", 0, 1)]
+    return "; then ".join([hint, *remedies])
 
 
 def _value_error(where: str, value: str, assignment: re.Match[str] | None) -> ClientError:

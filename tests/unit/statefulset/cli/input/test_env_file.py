@@ -170,3 +170,33 @@ def test_one_hint_has_the_remedy_for_every_refused_line():
     assert error.message.startswith("line 2 ")
     assert error.message.endswith("3 later lines are refused too")
     assert re.findall(r"line ([\d, ]+):", error.hint) == ["2, 7", "6", "8"]
+
+
+@pytest.mark.parametrize("line", ["B=it's fine", "B=two words # don't", 'B=a 5" disk', 'B="it\'s" fine'])
+def test_a_quote_that_opens_no_value_does_not_hide_later_lines(line):
+    error = refused(f"{line}\nC=$B\n".encode())
+    assert re.findall(r"line ([\d, ]+):", error.hint) == ["1", "2"]
+
+
+@pytest.mark.parametrize(
+    ("line", "remedy"), [("B = x", "remove the spaces around the ="), ("B\u200b=x", "remove the invisible character")]
+)
+def test_a_remedy_after_a_line_number_says_what_to_remove(line, remedy):
+    assert f"line 2: {remedy}" in refused(f"A=two words\n{line}\n".encode()).hint
+
+
+@pytest.mark.parametrize(
+    ("value", "remedy"),
+    [
+        (f"{CANARY} x", "put the value in single quotes"),
+        ("http://$HOST", "replace any variable"),
+        ('"${HOST}"', "replace any variable"),
+        ("x", ""),
+        ("# fill this in", ""),
+        ('"two\nlines"', ""),
+    ],
+)
+def test_the_hint_for_spaces_around_the_equals_sign_also_corrects_the_value(value, remedy):
+    first, _, then = refused(f"A = {value}\n".encode()).hint.partition("; then ")
+    assert first.startswith("remove the spaces")
+    assert remedy in then and bool(then) == bool(remedy)
