@@ -67,6 +67,9 @@ _SETTINGS: Final = (
     r"MIX_(ENV|APP_(NAME|URL)|PUSHER_(APP_CLUSTER|HOST|PORT|SCHEME))|GRPC_PORT|MALLOC_ARENA_MAX",
     # Labels of a build
     r"COMPOSE_PROJECT_NAME|DOCKER_BUILDKIT|GIT_(SHA|COMMIT|COMMIT_SHA|BRANCH|TAG)",
+    r"PIP_NO_CACHE_DIR|RUBY_YJIT_ENABLE",
+    # LaunchDarkly's keys share the loader's prefix.
+    r"LD_(SDK_KEY|MOBILE_KEY|CLIENT_(SIDE_)?ID)",
     # A server's switch for the proxy in front of it.
     r"(APP_|EXPRESS_|SERVER_)?(TRUST|TRUSTED|BEHIND)_PROXY",
 )
