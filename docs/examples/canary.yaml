@@ -62,6 +62,13 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 10
 ---
+apiVersion: v1
+kind: Service
+metadata: {name: web, namespace: example}
+spec:
+  selector: {app: web}
+  ports: [{port: 8080}]
+---
 # The rest stands in for a provider's API, which accepts the keys "first" and "second".
 apiVersion: v1
 kind: Service

@@ -107,7 +107,7 @@ class Reader:
             always_ready.intersection_update(name for name, pod in pods.items() if is_ready(pod))
 
         with repeating(look, 1):
-            self.type(put)
+            require("despite its hold" not in self.type(put), "the put says that the sample can fail requests")
             printed = self.type(status)
             (first,) = set(re.findall(r"was undone: [\w-]+/([\w-]+): ", printed))
             self.namespace.wait("the pod with the wrong key is gone", lambda: first not in self.pods(), pause=1)
