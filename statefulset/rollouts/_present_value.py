@@ -21,6 +21,7 @@ from statefulset.rollouts import _predicted_roles
 
 _MAX_WORKLOADS_SHOWN: Final = 5
 _STATUS: Final = re.compile(re.escape(NotifyWords.ANSWERED) + r"(\d{3})\b")
+_ONLY_LOOPBACK: Final = re.compile(r"listens only on (?:(?:127\.[\d.]+|::1)(?:, )?)+\)")
 _REFUSED_HOST: Final = (400, 403, 421)
 """How servers answer a Host header that they do not expect. Django answers 400, and Rails 403."""
 _NO_SUCH_PATH: Final = (404, 405)
@@ -36,6 +37,10 @@ _ADD_HOST: Final = (
 _CORRECT_ADDRESS: Final = (
     'call the port and the address on which the application listens: `raftsafe.io/verify: ":8080/checkout"` calls '
     "the pod's own address, and a URL with 127.0.0.1 calls only that one"
+)
+_LEAVE_LOOPBACK: Final = (
+    "let the application listen on 0.0.0.0 or, if only a proxy in its pod calls it, use the long form, as in "
+    "`raftsafe.io/verify: http GET http://localhost:8080/checkout hold=yes`"
 )
 _CORRECT_PATH: Final = "correct the path in `raftsafe.io/verify`"
 _RAISE_TIMEOUT: Final = "if the application needs longer to answer, raise `timeout=` in `raftsafe.io/verify`"
@@ -56,6 +61,8 @@ def likely_remedy(error: str) -> str:
         return _ADD_HOST
     if status in _NO_SUCH_PATH:
         return _CORRECT_PATH
+    if _ONLY_LOOPBACK.search(error):
+        return _LEAVE_LOOPBACK
     if NotifyWords.REFUSED in error:
         return _CORRECT_ADDRESS
     if error.endswith(_sentences.TIMED_OUT):

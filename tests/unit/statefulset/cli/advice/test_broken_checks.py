@@ -37,6 +37,9 @@ for_each_answer = pytest.mark.parametrize(
         ("the answer was 404", "correct the path"),
         ("connection refused", "the pod's own address"),
         ("connection refused (the application listens on 10.0.0.7:8080)", "the pod's own address"),
+        ("(the application listens only on 127.0.0.1): connection refused", "listen on 0.0.0.0"),
+        ("(the application listens only on ::1): connection refused", "listen on 0.0.0.0"),
+        ("(the application listens only on 10.0.0.7): connection refused", "the pod's own address"),
         ("timed out", "raise `timeout=`"),
     ],
 )
