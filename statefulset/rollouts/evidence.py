@@ -41,10 +41,10 @@ EXPLANATIONS: Final = {
     Gap.UNCHECKED_SIGNAL: f"a reload that fails after a signal leaves it Ready; add {_VERIFY} with a path that needs "
     f"the new value, or use {_RESTART}",
     Gap.UNCHECKED_RELOAD: f"nothing checks it after its reload; add {_VERIFY} with a path that needs the new value",
-    Gap.NO_PROBE: f"it has no readiness probe, so only a crash counts; if it serves HTTP, add {_VERIFY} with a path "
-    "that needs the secret, and otherwise a `readinessProbe` that does",
-    Gap.PORT_PROBE: f"its probe only opens a port; if it serves HTTP, add {_VERIFY} with a path that needs the secret, "
-    "and otherwise an `exec` readiness probe that does",
+    Gap.NO_PROBE: f"it has no readiness probe, so only a crash counts; if it serves HTTP, add {_VERIFY} with a port "
+    "from its `ports` and a path that needs the secret, and otherwise a `readinessProbe` that does",
+    Gap.PORT_PROBE: f"its probe only opens a port; if it serves HTTP, add {_VERIFY} with a port from its `ports` and "
+    "a path that needs the secret, and otherwise an `exec` readiness probe that does",
 }
 """The cause and the remedy of each gap. Those of NOT_REPLACED come with the workload."""
 

@@ -12,6 +12,10 @@ from statefulset.rollouts import _predicted_roles
 from statefulset.rollouts.evidence import grouped
 
 _WITHOUT_PAUSE: Final = "cannot try the value in one pod first, so a change restarts all pods"
+_HOLD_INSTEAD: Final = (
+    '; if it serves HTTP, `raftsafe.io/verify: ":PORT/PATH"` lets one new pod go first, provided that the container '
+    "declares this port in `ports`"
+)
 _WITH_PAUSE: Final = (
     "cannot spare a pod, so the pause either leaves it out, or restarts it for one pod to try the value"
 )
@@ -53,7 +57,7 @@ def describe(consumers: Consumers, namespace: str = "", *, pause: bool = False) 
             if pod.needs_min_ready and pod.no_first_pod != NoFirstPod.TOO_FEW_READY:
                 why += ", or set `minReadySeconds: 90` to keep an old pod while a new one is observed"
                 if pod.has_probe and not pod.holds:
-                    why += '; if it serves HTTP, `raftsafe.io/verify: ":PORT/PATH"` lets one new pod go first'
+                    why += _HOLD_INSTEAD
             subject = "a workload in another namespace" if is_foreign else _name(pod)
             sentences.append((subject, f"{result}: {why}"))
     return grouped(sentences)

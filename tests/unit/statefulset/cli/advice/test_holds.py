@@ -272,7 +272,9 @@ def test_such_a_node_is_named_unless_the_pod_is_seen_to_have_no_hold(kubernetes,
 
 def test_a_workload_without_a_check_is_advised_to_hold(safe, kubernetes):
     kubernetes.add(notify="restart", probe=False)
-    assert '`raftsafe.io/verify: ":PORT/PATH"`' in safe("put", NAME, "--canary", stdin=b"two").error
+    said = safe("put", NAME, "--canary", stdin=b"two").error
+    assert '`raftsafe.io/verify: ":PORT/PATH"`' in said
+    assert "`ports`" in said  # the pod may have the annotation already, and lack only that
 
 
 def test_a_check_that_fails_with_the_old_value_is_no_gap(safe, kubernetes):
