@@ -264,5 +264,6 @@ def _describe(
         leaving=pod.status is not None and pod.status.leaving,
         ready=None if pod.status is None else pod.status.ready,
         pending=not pod.has_started,
+        lacks_check_port=pod.status is not None and pod.status.lacks_check_port,
         uses=seems_to_use(record.name, pod),
     )

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from node.kube import _probes
-from node.model import weight
+from node.model import _short_verify, weight
 from node.model._pod import Container, ContainerStatus, Pod, Status, Terminated
 from node.model._timestamps import milliseconds
 from node.model.evidence import MAX_OBSERVATION_SECONDS
@@ -80,6 +80,8 @@ class Health:
     """For how long after that a failure of the check does not count."""
     closed_gate: str = ""
     """The readiness gate that alone keeps it from being Ready, if any."""
+    lacks_check_port: bool = False
+    """It has the short form of `verify`, and no container declares that port."""
 
     def is_stable(self, wall_ms: int) -> bool:
         """Return whether it is ready, and not just between two crashes."""
@@ -143,6 +145,7 @@ def of(pod: Pod, probes: _probes.ProbeTimes) -> Health | None:
         passes_own_probes=passes_own_probes,
         check_seconds=max(map(_check_seconds, rules), default=0.0),
         closed_gate=_closed_gate(pod),
+        lacks_check_port=_short_verify.lacks_port(pod),
     )
 
 

@@ -59,6 +59,15 @@ def parse(text: str) -> ShortForm | None:
     return form
 
 
+def lacks_port(pod: Pod) -> bool:
+    """Return whether the pod has the short form, and gets no check because no container declares its port."""
+    try:
+        form = parse(pod.metadata.annotations.get(ANNOTATION, ""))
+    except ValueError:
+        return False
+    return form is not None and form.server(pod) is None
+
+
 def asks_for_hold(pod: Pod) -> bool:
     """Return whether the annotation, in either form, is valid and gives this pod or template a hold."""
     text = pod.metadata.annotations.get(ANNOTATION, "")

@@ -51,6 +51,7 @@ class Consumer(Answer, frozen=True, kw_only=True):
     holds: Annotated[bool, doc("Its `verify` check has `hold=yes`.")] = False
     not_held: Annotated[str, one_of("", *NotHeld, description="Why that would not keep requests from failing.")] = ""
     uses: Annotated[bool, doc("false: it gets the secret, but its variables name only others.")] = True
+    lacks_check_port: Annotated[bool, doc("It has no check, because it does not declare the port in `verify`.")] = False
 
     @property
     def reading(self) -> Reading:

@@ -23,10 +23,21 @@ _RELOADS: Final = "its running pods reload the value, and only a new pod is held
 _CANNOT_START: Final = "a canary skips it, because a new pod would wait for a secret or a file; `safe doctor` names it"
 _OLD_SIDECAR: Final = "its sidecar is older than 0.10.0; upgrade the sidecar's image, and run `kubectl rollout restart`"
 _OLD_NODE: Final = "can fail requests even if its check holds: a store node is older than 0.10.0; upgrade the store"
+_NO_PORT: Final = (
+    "is neither checked nor held, because no container declares the port in `raftsafe.io/verify`; if it serves that "
+    "port, add it to the container's `ports`"
+)
 _UNVERIFIED: Final = (
     "cannot try the value first, so other workloads get it unverified despite the hold; correct that before you "
     "change the value, and stop a running canary with `safe rollout undo`"
 )
+
+
+def without_port(rollout: Rollout, consumers: Consumers) -> Iterator[tuple[Consumer, str]]:
+    """If no workload holds, yield the pods whose annotation has had no effect. One without a probe has its warning."""
+    unchecked = [pod for pod in consumers.consumers if pod.lacks_check_port and pod.has_probe and pod.uses]
+    if unchecked and not held_pods(consumers, rollout):
+        yield from ((pod, _NO_PORT) for pod in unchecked if not pod.leaving)
 
 
 def skipped(rollout: Rollout, consumers: Consumers) -> Iterator[tuple[Consumer, str]]:

@@ -211,7 +211,7 @@ def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -
         witness = _listed_witness(consumer)
         if witness.proof.tries:  # any other has its warning
             gaps.append((_FOREIGN if _is_foreign(witness, namespace) else witness.workload, text))
-    for consumer, text in _holds.skipped(rollout, consumers):
+    for consumer, text in (*_holds.skipped(rollout, consumers), *_holds.without_port(rollout, consumers)):
         witness = _listed_witness(consumer)
         gaps.append((_FOREIGN if _is_foreign(witness, namespace) else witness.workload, text))
     unchecked = [f"not all workloads were checked, so a wrong value may pass: {consumers.error}"]

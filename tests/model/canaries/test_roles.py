@@ -198,3 +198,13 @@ def test_a_first_pod_whose_sidecar_restarts_while_the_last_old_pod_terminates_st
     site.run(5)
     site.listed.remove(leaving)
     assert finish(site) == "passed"
+
+
+@pytest.mark.parametrize("check", ["key", ""])
+def test_a_forgotten_port_is_named_unless_another_workload_holds(check):
+    site = Site()
+    App(site, "shop/web", 2, check)
+    other = App(site, "shop/api", 2)
+    other.spec["template"]["metadata"]["annotations"]["raftsafe.io/verify"] = ":8080/checkout"
+    site.settle()
+    assert ("Deployment shop/api is neither checked nor held" in write(site, wrong=True)) == (not check)
