@@ -99,6 +99,8 @@ ALLOWED = {
     ("cli/rollouts/_check_process.py", "open"): "the terminal, to test that there is one",
     ("cli/rollouts/_check_process.py", "read_bytes"): "a process's environment, which the kernel limits",
     ("cli/running/_process.py", "read_bytes"): "a process's environment, which the kernel limits",
+    ("cli/running/_process.py", "open"): "a program that the kernel has refused, which is a regular file",
+    ("cli/running/_process.py", "readline"): "the first 80 bytes of that program",
     ("client/discovery.py", "open"): "a folder, to test its lock",
     ("client/links.py", "cafile"): "a regular file that the reader has measured",
     ("kube/endpoint.py", "load_verify_locations"): "from memory",

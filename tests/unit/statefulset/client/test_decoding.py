@@ -85,8 +85,8 @@ def test_amended_pod_keeps_its_other_json_keys(node):
 )
 def test_request_omits_default_values(node, line, target, body):
     read_for_warnings = [("/v1/secrets/a/b?consistency=local", None)] if body else []
-    if line.startswith("purge"):  # it names the pods that lose the secret
-        read_for_warnings = [("/v1/secrets/a/b/rollout", None)]
+    if line.startswith("purge"):  # it names what uses the secret
+        read_for_warnings = [("/v1/secrets/a/b", None)]
     assert node(line, WRITTEN, stdin=b"v")[1] == [*read_for_warnings, (target, body)]
 
 

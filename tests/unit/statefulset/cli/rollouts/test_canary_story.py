@@ -91,6 +91,10 @@ def wait(monkeypatch):
 class _NoClient:
     connection = SimpleNamespace(tunnel=None)
 
+    def get(self, route, name, query):
+        """The command reads the secret at the end, to see whether a rotation has further steps."""
+        return SimpleNamespace(data=SimpleNamespace(rotation=None))
+
     def __enter__(self):
         return self
 
