@@ -85,13 +85,15 @@ def test_undelete_does_not_bring_back_a_replaced_password(do):
     assert "applications get nothing yet" in do("get NAME")
 
 
-@pytest.mark.parametrize(("option", "restarts", "code"), [("--now", True, 3), ("--now", False, 0), ("", True, 0)])
+@pytest.mark.parametrize(("option", "restarts", "code"), [("--now", True, 3), ("--now", False, 0), ("", True, 3)])
 def test_rollout_waits_for_the_restart_of_a_pod_whose_login_has_ended(do, server, option, restarts, code):
     do(f"rotate NAME {option}")
     do("rotate NAME --force")
     sidecar = {"pinned": frozenset([NAME]), "tries_at_startup": restarts}
     server.node.sidecars.add("api-0", {NAME: 3}, report=Report(started={NAME: 2}), **sidecar)
-    assert ("whose login has ended" in do("rollout status NAME --wait --timeout 0.2", code=code)) == bool(option)
+    said = do("rollout status NAME --wait --timeout 0.2", code=code)
+    assert ("whose login has ended" in said) == bool(option)
+    assert ("has not made its new value current yet" in said) == (not option)
 
 
 def test_healthy_rotation_does_not_say_that_a_login_may_have_ended(do):
