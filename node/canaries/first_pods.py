@@ -282,7 +282,7 @@ class FirstPodWatch:
             return self._restart(first, view, idle_seconds)
         if evicted is None:
             return self._make_room(first, view, idle_seconds)
-        if len(view.ready) < MIN_READY_PODS and evicted in view.ready:
+        if evicted in view.ready and _must_spare(view):
             return first._replace(evict="", evict_uid="")
         if idle_seconds >= PROGRESS_TIMEOUT_SECONDS:
             hint = "check that safe-control is running, and the pod's Events and disruption budget"
@@ -342,6 +342,12 @@ def _is_taken_away(pod: Pod, view: WorkloadView) -> bool:
     """Return whether a first pod needs a successor. One that has replaced the only old pod has none until it goes."""
     is_only_pod = view.can_restart_safely and all(each is pod or is_leaving(each) for each in view.pods)
     return is_leaving(pod) if is_only_pod else is_disrupted(pod)
+
+
+def _must_spare(view: WorkloadView) -> bool:
+    """Return whether a Ready pod is no longer to be evicted, because of what has changed since it was named."""
+    has_obstacle = view.replicas is not None and view.replicas.obstacle is not None
+    return len(view.ready) < MIN_READY_PODS or (has_obstacle and view.can_restart_safely)
 
 
 def _needs_restart(first: FirstPod, view: WorkloadView, idle_seconds: float) -> bool:

@@ -208,3 +208,13 @@ def test_a_forgotten_port_is_named_unless_another_workload_holds(check):
     other.spec["template"]["metadata"]["annotations"]["raftsafe.io/verify"] = ":8080/checkout"
     site.settle()
     assert ("Deployment shop/api is neither checked nor held" in write(site, wrong=True)) == (not check)
+
+
+def test_a_budget_that_forbids_an_ordered_eviction_leads_to_a_restart():
+    site, web, _ = shop(4)
+    site.control_is_up = False
+    write(site, wrong=False)
+    site.until(lambda: any(first.evict_uid for first in site.record.trying.first_pods))
+    site.add_budget(web, allowed=0)
+    site.control_is_up = True
+    assert finish(site) == "passed"
