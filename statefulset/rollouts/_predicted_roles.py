@@ -42,7 +42,11 @@ def held_pods(consumers: Consumers, rollout: Rollout | None) -> list[Consumer]:
 
 def shielded_pods(consumers: Consumers, rollout: Rollout | None) -> list[Consumer]:
     """Return the pods that read only what a held pod verifies before them, such as a web server's workers."""
-    held = held_pods(consumers, rollout)
+    return shielded_by(held_pods(consumers, rollout), consumers)
+
+
+def shielded_by(held: Sequence[Consumer], consumers: Consumers) -> list[Consumer]:
+    """Return the pods that read no field beyond those of the `held` pods."""
     if any(pod.gets_all_fields for pod in held):
         return list(consumers.consumers)
     covered = {field for pod in held for field in pod.named_fields}

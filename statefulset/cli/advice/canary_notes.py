@@ -173,14 +173,10 @@ def _describe_hold(held: Sequence[Consumer], consumers: Consumers) -> str:
     if held[0].namespace == HIDDEN:
         workload = "a workload in another namespace"
     plan = _HOLD_PLAN.format(workload=workload)
-    if any(pod.gets_all_fields for pod in held):
+    shielded = _predicted_roles.shielded_by(held, consumers)
+    if len(shielded) == len(consumers.consumers):
         return plan
     covered = {field for pod in held for field in pod.named_fields}
-    reading_more = [
-        pod for pod in consumers.consumers if pod.gets_all_fields or not covered.issuperset(pod.named_fields)
-    ]
-    if not reading_more:
-        return plan
     fields = output.few(sorted(covered), MAX_NAMES_SHOWN)
     return f"if it changes a field that the held pod reads ({fields}), {plan}; its check covers no other field"
 

@@ -22,7 +22,7 @@ from statefulset.client import canaries
 from statefulset.client.errors import UNAVAILABLE, ClientError, conflict
 from statefulset.client.http import Client
 from statefulset.client.merge import Rollout, full_name
-from statefulset.rollouts import evidence, rollouts
+from statefulset.rollouts import _predicted_roles, evidence, rollouts
 
 _POLL_SECONDS: Final = 0.5
 _CONFIRMATION_SECONDS: Final = 40.0
@@ -152,7 +152,7 @@ def _unaffected_workloads(client: Client, progress: Rollout, pause: Pause) -> se
     if any(set(each.named_fields) & set(newest.changes.removed) for each in staying):
         return set()
     visible = [each for each in staying if each.pod and each.namespace != HIDDEN]
-    workloads = {f"{each.namespace}/{each.kind}/{each.workload}" for each in visible}
+    workloads = set(map(_predicted_roles.workload_of, visible))
     return workloads - {each.workload for each in pause.workloads or ()}
 
 
