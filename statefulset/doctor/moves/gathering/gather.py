@@ -213,7 +213,12 @@ def for_manifests(target: Target, objects: Sequence[Object], timeout: float) -> 
     without_workloads = {each.namespace for each in objects if each.kind == "SafeSecret"} - namespaces
     live = [*cluster.objects(_WORKLOADS, namespaces), *cluster.objects(["SafeSecret"], without_workloads)]
     scene = replace(_installation(cluster, target), manifests=objects, live=live)
-    examined = _complete(cluster, scene, namespaces, lambda wanted: _list_stored(target, wanted, timeout))
+
+    def stored(wanted: Collection[str]) -> _Stored:
+        """A SafeSecret can take a secret over in a namespace for which the manifests have no workload."""
+        return _list_stored(target, {*wanted, *without_workloads}, timeout)
+
+    examined = _complete(cluster, scene, namespaces, stored)
     if cluster.outages():
         raise ClientError(cluster.outage, code="unavailable", exit_code=3, hint="nothing was checked; try again")
     changes = renderings.changes(target, *examined, timeout)
