@@ -11,6 +11,11 @@ released values again, as a new version for the applier.
 
 If a value that the other system refuses was forced on the applications, only `safe rotate --now` removes it. A rollback
 keeps it in `.previous`, so the applier would fail on it again.
+
+A version that is refused also delays the applier's other secrets, because a pod has one check for all of them. Removing
+the applier releases any version that waits. A revocation, a deletion and a purge do not wait, and end no login. The old
+login ends at once if the new version has no overlap, if a field that is not generated changes, after a restore of other
+values, or if the old value had expired or was deleted. `safe undelete` before the write avoids the last case.
 """
 
 from __future__ import annotations

@@ -11,6 +11,9 @@ Outside the validity window, pods have no files to confirm, so a step waits only
 not reported the removal. A pod with variables or a subPath mount holds up each step that changes those values, which is
 only PREVIOUS if it takes only the current one. With `notify: restart`, subPathExpr or an optional Secret, every file of
 that volume counts.
+
+A pod with `mode: init` must be recreated twice, during NEXT and during PREVIOUS. Overlap does not protect a value that
+a user writes without an applier, nor a pod that starts beside a node without a quorum.
 """
 
 from __future__ import annotations

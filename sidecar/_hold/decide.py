@@ -1,4 +1,9 @@
-"""Decides whether a hold ends, and when the failed checks of a held pod count against the version on trial. Pure."""
+"""Decides whether a hold ends, and when the failed checks of a held pod count against the version on trial. Pure.
+
+A pod that has passed its check can become Ready even if the store is unreachable by then, and a promotion ends the hold
+without a check. Failed checks count once the containers are ready, and the pod always gets the time for one whole
+check. If its value is undone or replaced, a pod with `notify: restart` stays unready until it is replaced.
+"""
 
 from __future__ import annotations
 

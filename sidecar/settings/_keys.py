@@ -1,4 +1,8 @@
-"""Names the fields in a rendered file, and the variables of a pod or of `safe run`. Pure."""
+"""Names the fields in a rendered file, and the variables of a pod or of `safe run`. Pure.
+
+A rule that names exactly one secret uses the field's name. Any other rule puts the secret's name before it, and for
+another namespace's secret the namespace too. If a secret's only field is `value`, the key is the secret's name.
+"""
 
 import re
 from collections.abc import Collection

@@ -8,6 +8,10 @@ the original from one which was granted to a login, and which therefore stays.
 
 The logins of 0.7.0 did not follow the original. While an open one differs from it, the marker's password is expired,
 and the logins for that host get only its lock.
+
+With `skip-name-resolve`, MariaDB cannot alter an account whose host is a name, so such accounts of the original must be
+dropped before the takeover. With the limited administrator of a managed service, an original that has a default role
+needs GRANTS.
 """
 
 from __future__ import annotations

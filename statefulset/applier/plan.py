@@ -3,6 +3,9 @@
 A *key* identifies a login on a server: it is the user name, or a hash of the password if the user stays. The *marker*
 records on the server that a takeover was proven. It is a disabled user whose name is the prefix alone, or an attribute
 of the MySQL user that stays.
+
+Nothing is changed until the applier has proved the original login and its own rights, and has found no replica or other
+field that uses that login. A first `safe rotate --now` must therefore wait for that proof.
 """
 
 from __future__ import annotations

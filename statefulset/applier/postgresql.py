@@ -2,6 +2,9 @@
 
 On 16.0 to 16.5, 17.0 and 17.1, a session acts as the generated user after DISCARD ALL, which PgBouncer sends.
 `current_user`, "$user" and attributes such as CREATEDB are then those of that user.
+
+Behind PgBouncer, a query with a login that `safe rotate --now` has retired can hang for `query_wait_timeout`. If the
+original role owns the database but lacks CREATEDB, only the database's provider can give it another owner.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 Without an `aclfile`, users are saved with CONFIG REWRITE. If an argument or an included file defines one of them too,
 Redis fails to start with `Duplicate user found`. The definition must then stay only in the configuration file.
+
+CONFIG REWRITE works only if Redis loads no modules, and its configuration file is on a persistent volume. The charts of
+Bitnami, CloudPirates, Valkey and DandyDeveloper write their users again at each start. Those of Valkey and CloudPirates
+keep the applier's users with `aclfile /data/users.acl`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""The environment variables of `safe-applier`. An empty variable counts as unset."""
+"""The environment variables of `safe-applier`. An empty variable counts as unset.
+
+ORIGINAL_USER defaults to the part of the secret's user name before `_login_`. USER_PREFIX defaults to OWNER or the
+original user, followed by `_login_`. With OWNER but no ORIGINAL_USER, no existing login is taken over. PGUSER,
+PGSSLMODE and PGSSLROOTCERT work too. Without TLS settings, PostgreSQL and MySQL connections use TLS if the server
+offers it, and verify nothing.
+"""
 
 from __future__ import annotations
 

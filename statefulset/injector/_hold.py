@@ -3,6 +3,10 @@
 The probe is on the sidecar, because the application's container may have probes of its own. It runs a command, because
 a `tcpSocket` probe needs a port of the pod, and always succeeds behind Istio's proxy. A startup probe would end by
 itself, but on a native sidecar it keeps the application from starting.
+
+The probe runs a shell for as long as the pod lives, and its failure never makes a Ready pod unready. A restart of the
+sidecar does, until the probe runs again. So does a restart of the kubelet up to Kubernetes 1.34, which can also make a
+held pod Ready for a few seconds. After either restart, a pod is held only if it was held before.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The result is the long form without `header=`, and a route (sidecar/settings/_route.py) if the check needs one. The
 short form imitates a probe of the container that declares its port, because the application accepts that request.
+
+A `header=` replaces the probe's header of that name. With `hostNetwork`, either form reaches whatever has the port on
+the Kubernetes node.
 """
 
 from __future__ import annotations

@@ -4,6 +4,8 @@ An invalid or unknown annotation denies the pod with a message that names it. Ot
 or wrong secrets, which is noticed much later.
 
 The `_parse_` functions raise ValueError with a text that completes "annotation NAME must be".
+
+Values are literal: `$$` and `$(NAME)` are not expanded. Commas, spaces or line breaks separate the items of a list.
 """
 
 from __future__ import annotations

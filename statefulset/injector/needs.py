@@ -2,6 +2,9 @@
 
 A rule in `raftsafe.io/render` may list the only `secrets` that its template can read. Unless `options.limits_secrets`,
 the pod gets all secrets that are granted to it, and none has to be added.
+
+With `(referenced)`, a pod that refers to no secret gets no sidecar, or is denied if it has a `render` annotation. The
+user must name the secrets of a template that is not inline, or that reads them only under a condition.
 """
 
 from __future__ import annotations

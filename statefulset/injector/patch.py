@@ -20,6 +20,10 @@ alternatives have these drawbacks:
   of each regular container denies the pod.
 
 Native sidecars: https://kubernetes.io/docs/concepts/workloads/pods/sidecar-containers/
+
+A container that has its own mount of the volume keeps it, and needs `subPath: files` to see the secrets. The volume is
+an emptyDir. The descheduler therefore skips the pod unless `podProtections.defaultDisabled` lists
+`PodsWithLocalStorage`, or `evictLocalStoragePods` is true. Cluster Autoscaler and Karpenter need no setting.
 """
 
 from __future__ import annotations

@@ -5,6 +5,12 @@ command. No value is therefore in the pod's spec, which the API server, the kube
 
 A *rule* says which variables a container gets. The annotation may have one for each named container, and one for all
 containers. The *targets* are the containers that get the files.
+
+If several items set one variable, the first in this order wins: a single field, a whole secret, a wildcard, and a
+wildcard from another namespace. Between two wildcards of the same kind, the later one wins. Each overrides a variable
+of the container's spec. A wildcard from another namespace skips names that are well known to be dangerous.
+
+A container reads the values at each start. It cannot start if a value is not text, or exceeds Linux's limit of 128 KiB.
 """
 
 from __future__ import annotations

@@ -17,6 +17,12 @@ If `agent-inject` is true but not spelled "true", the regular files stay in /run
 
 If a pod has both sets of annotations, all files are in /vault/secrets, and in a conflict the raftsafe annotation wins,
 with a warning. A pod that sets `raftsafe.io/render` does not wait for the Vault-style files.
+
+These annotations work as in Vault: `agent-inject-file-*`, `agent-inject-perms-*`, `agent-pre-populate-only`,
+`agent-run-as-user`, `agent-run-as-same-user`, `agent-limits-*`, `agent-requests-*`, `agent-inject-containers` and
+`secret-volume-path`. Without `preserve-secret-case`, a file is also written under its name in lower case. A file with a
+Go template gets JSON if `agent-inject-secret-*` names its secret, and is otherwise not written. Vault's own injector
+skips a pod that was injected here. A pod can use both if `raftsafe.io/path` is outside /vault/secrets.
 """
 
 from __future__ import annotations

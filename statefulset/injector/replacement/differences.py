@@ -1,4 +1,15 @@
-"""Warns where a pod's manifest shows that it will not behave as it does with Secrets. Pure."""
+"""Warns where a pod's manifest shows that it will not behave as it does with Secrets. Pure.
+
+These differences get no warning. An ephemeral container finds a replaced volume empty. If a required key is removed,
+the volume's other files are still updated, and a container that needs it as a variable exits with 125 at its next
+start. A `subPath` for a missing key keeps the pod from starting, where the kubelet would mount an empty directory. An
+`exec` startup probe whose program does not exist restarts a container that has replaced variables. If a container fills
+its writable `/.raftsafe/started`, new values stop arriving, but removals still work.
+
+A replaced secret has no files in the ordinary directory, and is in a rendered file only if its rule names it. Listing
+it in `raftsafe.io/secrets` lifts both restrictions. A template that requires it, and whose rule does not list it, has
+the same effect.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 A pod is reviewed again after other webhooks have changed it. Its references are then restored from the sidecar's
 settings and rewritten once more, so that what those webhooks added is treated like the rest.
+
+A webhook that adds its reference again in its second call leaves the pod with the Kubernetes Secret, or with a
+duplicate mount. That cannot happen if its configuration's name sorts before ours. A container into which another
+webhook copies replaced variables must start after the sidecar.
 """
 
 from __future__ import annotations

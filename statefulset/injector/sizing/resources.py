@@ -4,6 +4,11 @@ For each resource, it chooses the *size*, a request and a limit, that is closest
 constraints.py allows. If other pods have left too little of a quota for that size, the sidecar *yields*: it takes less,
 so that the pod is not rejected. injector/amounts.py explains `resource`, `kind` and amounts. *The annotation* is
 `raftsafe.io/resources`, whose values are in `options.requests` and `options.limits`.
+
+In a BestEffort pod, the sidecar has neither requests nor limits, unless a quota admits no more such pods. Yielding does
+not shrink the sidecars of earlier replicas, so a quota may still have no room for the last ones. An in-place resize
+cannot lower a pod-level limit below the sidecar's own. From Kubernetes 1.37, an omitted pod-level limit defaults to the
+containers' total, including the sidecar, so a Guaranteed pod should set it.
 """
 
 from __future__ import annotations
