@@ -2,6 +2,13 @@
 
 The defaults suit a pod with CPU limits. No other part of a node reads the environment. docs/reference/settings.md
 describes each setting.
+
+A listen address without a host means all IPv4 and IPv6 addresses. If SAFE_AUDIT_FILE is moved, the node opens the path
+again.
+
+safe-control reports through two files. While SAFE_ZONE_REPORT_FILE exists, one zone holds a majority, and the metric
+`raftsafe_zone_majority` is 1. While SAFE_VOLUME_REPORT_FILE exists, most nodes would lose their volumes in a restart,
+and `raftsafe_restart_trouble` is 1.
 """
 
 from __future__ import annotations

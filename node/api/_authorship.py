@@ -1,4 +1,15 @@
-"""Recognizes the writes of SafeSecrets and restores, and converts stored authors (node/store/_authors.py)."""
+"""Recognizes the writes of SafeSecrets and restores, and converts stored authors (node/store/_authors.py).
+
+The history reports these kinds of author:
+
+    user, serviceaccount  the caller, as Kubernetes authenticated it; a name of more than 347 bytes is shortened
+    safesecret            safe-control, when it applied the SafeSecret of that name
+    schedule              the store, when it began a scheduled rotation
+    rotation              the store, in a later step of a rotation
+    undo                  the store, when it undid a canary that no caller had asked it to undo
+
+A restored version keeps the author and the time that it had in the backup, with `restored: true`.
+"""
 
 from __future__ import annotations
 

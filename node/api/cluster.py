@@ -1,6 +1,10 @@
 """Handles the routes about this node and its cluster: status, size, keys, probes and the OpenAPI document.
 
 A node reports only its own view. A client that needs the whole cluster's state asks every node.
+
+/readyz succeeds only if the node votes, has caught up, reaches a majority and has a working disk. The probes use TLS,
+and handshakes are limited for each address. So a busy client that shares the kubelet's address, through host networking
+or NAT, can block them.
 """
 
 from __future__ import annotations

@@ -9,6 +9,10 @@ A caller that writes secrets sequentially is never rejected: the default rate is
 only expensive requests (such as long lists) or pointless ones reach it.
 
 A *token* is one unit of the rate limit, not a bearer token.
+
+A body must not have a Content-Encoding. The name of a user who writes can have 512 characters, and no control
+characters. node/model/routes.py has each route's base cost. A list costs a tenth of its page size, and a large body
+costs more.
 """
 
 from __future__ import annotations

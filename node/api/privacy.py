@@ -5,6 +5,9 @@ A hidden pod keeps its entry, because clients merge the nodes' responses by pod 
 
 Nodes before 0.3.0 show all names, which a client cannot match with pseudonyms. So pods are hidden only once no such
 node is connected. Otherwise, a pod that moved between an old and a new node would count twice.
+
+A hidden pod has the namespace `(other)`. Real names need the permission to list sidecars, or that namespace's secrets.
+The same applies to a service account of another namespace that the history shows as an author.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
 """Turns errors into HTTP responses of type application/problem+json (RFC 9457). The error code decides the status.
 
 The message of an unexpected exception is never returned, because it may quote a secret value.
+
+No error quotes the request either. A `subcode` tells clients more than the code: `level_too_low` means that the request
+needs a higher storage level, `too_many_reviews` that an apply should be split, and `unknown_outcome` that the change
+may still take effect.
 """
 
 from __future__ import annotations

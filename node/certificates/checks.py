@@ -9,6 +9,18 @@ as PRIVATE_KEY, in a JSON string, or as a backslash and `n` in a field without a
 encrypted, if the write adds a field, which may be its passphrase; a key that is well-formed PEM but cannot be decoded,
 or that follows a damaged block; an expired root or cross-signature, because clients may have another path; a changed
 common name; the removal of `ca.key`; and the dates and names of a pair whose fields are both renamed.
+
+The checks read PEM and DER. A response's `warnings` have these codes:
+
+    key_mismatch               a certificate does not match its private key
+    pem_truncated              a PEM block lacks its start, its end, or lines in between
+    chain_order                the certificate of the private key is not the first in its chain
+    not_loadable               OpenSSL cannot load a field
+    pair_incomplete            the certificate or the key of a pair is gone
+    certificate_expired        a certificate or its issuer has expired when pods get it
+    certificate_not_yet_valid  or it is not valid yet
+    dns_names_lost             a server certificate lacks DNS names that the previous one had
+    json_invalid               a field that held JSON no longer does
 """
 
 from __future__ import annotations

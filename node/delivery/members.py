@@ -2,6 +2,9 @@
 
 Each member announces its pods and its load. From those, a node learns which pods of a lost member have not reconnected
 (orphans.py), whether the store is large enough for slow heartbeats, and whether to give up streams (balance.py).
+
+A pod that connected in a lost member's last second may be unknown to the others. A user who may not list pods then
+misses it.
 """
 
 from __future__ import annotations

@@ -16,6 +16,8 @@ passed a canary and the settled one before it was deleted or has left the histor
 
 A pod that cannot take a new version, as with a full volume, still loses a field that the version removes. It loses the
 whole secret if it cannot keep the other fields alone, or if its version is no longer in the history.
+
+A workload without a grant learns only whether the secret exists.
 """
 
 from __future__ import annotations

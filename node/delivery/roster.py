@@ -1,6 +1,8 @@
 """Tracks every delivery connection of this node, and the counts to which limits apply.
 
 A connection is "greeting" from its TLS handshake until its HELLO is answered, and subscribed once it is welcomed.
+
+A node accepts 20,000 connections. A store must leave room for those of a failed node.
 """
 
 from __future__ import annotations

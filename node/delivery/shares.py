@@ -7,6 +7,10 @@ No step visits more than a few thousand entries, however many secrets are grante
 
 A pod's own secrets are those of its namespace and those that it names. Effort is the number of index entries visited,
 by which the caller limits its work per iteration of the event loop.
+
+A pod names a secret in `secrets`, `env`, `render`, a template or Vault's annotations. It has room for 2,048 secrets, up
+to the size of its volume or 64 MiB. A rendered file omits the foreign secrets that it cannot hold. A new value of a
+foreign secret restarts a workload only after the back-off, and its arrival or removal restarts nothing.
 """
 
 from __future__ import annotations

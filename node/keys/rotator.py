@@ -8,6 +8,9 @@ leader continues where the rotation stopped.
 3. Everything that the old key protects is rewrapped or re-encrypted.
 4. When nothing needs the old key, `safe keys retire` may remove it.
 5. Every node erases it from its files, and announces that (key_status.py).
+
+If the nodes cannot save a renewed CA certificate, they log why. `safe doctor` and an alert then warn 90 days before its
+end.
 """
 
 from __future__ import annotations

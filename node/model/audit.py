@@ -47,6 +47,42 @@ a vote before, and the nodes that are lost
 
 `written_ms` is when a version was written. It tells two versions with one number apart, because numbers restart after a
 restore.
+
+A request's line can have these further fields:
+
+`groups`, `grants_added`, `grants_removed`, `grants_set`: These list up to 32 groups and 64 grants. A field such as
+`grants_added_count` has the total.
+
+`not_before_ms`, `expires_ms`: the new validity window. null means that the request removed that bound.
+
+`always_canary`, `pause`, `resumed`, `promoted`, `untried`: whether the secret requires a canary, and whether the canary
+has a pause, was resumed, was ended early, or ended without any pod trying the value
+
+`to`, `why`, `took_ms`: the version that a rollback returned to, why a canary was undone, and how long the request took
+
+`restore`: what a restore did to the secret: `restored`, `replaced`, `regranted` (only its grants), `removed` or
+`skipped`
+
+All lines of one change, including those of retries, have the same `index` and `secret`.
+
+The remaining events are:
+
+`rotation.step`: `step` is `stage`, `promote`, `confirm`, `retire`, `replace`, `reissue`, `wait` (for the pods in
+`waiting`) or `fail`.
+
+`volume.erased`: This node has erased the values that were purged and the keys that were retired, up to `index`.
+
+`node.serving`: the Kubernetes node that this store node runs on, and the store's members
+
+`delivery.connected`: The client says that it has `claimed_count` secrets, and `claimed_versions` lists up to 100.
+`claimed_pinned` marks a secret that the pod reads only at startup.
+
+`delivery.disconnected`: The pod's last connection to this node ended, with `claimed_goodbye` after a clean shutdown.
+
+`audit.refusals`, `audit.overflow`: Refusals were only counted, or the lines of the callers in `left_out_of` were
+dropped.
+
+`audit.end`: The node stopped gracefully. A killed node loses this line, and the counts that it has not logged yet.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Nodes of every release read the stored form (`node.model.basic.Duration`), so requests are converted before anything is
 proposed. Clients convert too, so that they work with older nodes.
+
+The units are ns, us, ms, s, m, h, d, w and y (365 days), as in `1.5h` or `720h0m0s`. A period or an overlap must be at
+least a second. It is shown in its stored form, so `1h30m` becomes `90m`.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ A limit is set for a "scope": one namespace, the default for all namespaces, or 
 
 The resources are the number of secrets and their bytes, in the order of the fields of `Usage`. OWN is the namespace of
 the store's own secrets.
+
+At the limit, a new value removes the secret's oldest versions, if necessary even the one that it replaces. A canary or
+an applier needs room for two versions. safe-control retries a SafeSecret until it fits.
 """
 
 from __future__ import annotations

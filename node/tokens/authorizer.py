@@ -6,6 +6,9 @@ old, and unknown callers cannot use up the reviews that known users need.
 
 A token with REQUEST_PREFIX stands for a client certificate. Its owner has created a CertificateSigningRequest that is
 named after the token's hash, and the token authenticates as that creator.
+
+Such a token is valid for two hours. Deleting the request revokes it within 10 s. If its owner runs `safe` again in the
+same hour, the same token becomes valid again.
 """
 
 from __future__ import annotations

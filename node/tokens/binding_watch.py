@@ -7,6 +7,11 @@ from a backup, a watch from a later resourceVersion misses changes without an er
 A node stops watching below half the threshold at which it starts. Tokens that are bound to a Secret, to a Kubernetes
 node or to no object keep their periodic reviews. So do those whose pod or service account has a deletionTimestamp, or
 is not in the lists, and all tokens while the watches fail or lag.
+
+A node starts to watch at 100 streams, unless the cluster has more than 100 pods or 100 service accounts for each
+stream. With working watches, a deleted pod's stream is closed within 6 s. Without them, that takes up to a minute for
+4,000 streams, and longer for more, because a node sends at most 100 reviews a second. The API server itself may accept
+the token for another 10 s, or 60 s while the pod is being deleted.
 """
 
 from __future__ import annotations

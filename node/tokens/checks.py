@@ -1,4 +1,12 @@
-"""Assembles a node's authentication and authorization from its settings."""
+"""Assembles a node's authentication and authorization from its settings.
+
+An accepted workload token is cached for up to 45 s, or for as long as the watches show its pod. The signing keys are
+fetched every five minutes. While the API server is down, they are used for SAFE_REVIEW_GRACE, and for at least 15
+minutes.
+
+Only the API server verifies the tokens of an identity provider, so their users get `unavailable` while that provider is
+down.
+"""
 
 from __future__ import annotations
 
