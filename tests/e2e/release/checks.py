@@ -130,7 +130,8 @@ def chart(site: Site, directory: Path, output: Output) -> None:
 def wheel(site: Site, directory: Path, output: Output) -> None:
     """The manual leads from the registry to a store, and to a rotated certificate in nginx. pip needs its index."""
     site.push_nginx()
-    printed = type_commands(site, directory, block(RELEASES, "download"), block(RELEASES, "nginx"), online=True)
+    steps = block(RELEASES, "download"), block(".github/CONTRIBUTING.md", "nginx")
+    printed = type_commands(site, directory, *steps, online=True)
     assert printed.splitlines()[-1].replace(" ", "") == "subject=CN=new", printed
     _check_images(site, output, site.registry, "example-nginx")
     assert type_commands(site, directory, ".venv/bin/safe install") == (output.files / "install.yaml").read_text()

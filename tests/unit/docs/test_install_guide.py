@@ -11,7 +11,7 @@ import pytest
 from ...fakes.safe_command import IN_SHELL
 from .manual import PAGES, ROOT, steps_of
 
-FIRST_INSTALLATIONS = ("README.md", "docs/internals/testing.md")
+FIRST_INSTALLATIONS = ("README.md", ".github/CONTRIBUTING.md", "docs/internals/testing.md")
 APPLIED = re.compile(r"safe install([^|`\n]*)\| kubectl apply")
 
 

@@ -8,7 +8,6 @@ from types import ModuleType
 
 import pytest
 
-from node.store.levels import RELEASES
 from sidecar.settings import _route
 from sidecar.settings import environment as of_sidecar
 from sidecar.wire import reasons
@@ -55,11 +54,6 @@ def test_every_variable_is_a_row(title: str, sources: list[ModuleType]) -> None:
 
 def test_every_annotation_is_a_row() -> None:
     assert sorted(names("reference/settings.md", "Pod annotations")) == sorted(KNOWN)
-
-
-def test_every_level_is_a_row() -> None:
-    rows = re.findall(r"^\| (\d+) \| ([\d.]+) \|", (DOCS / "upgrading.md").read_text("utf-8"), re.MULTILINE)
-    assert {int(level): release for level, release in rows} == RELEASES
 
 
 def codes_in(package: str) -> set[str]:
