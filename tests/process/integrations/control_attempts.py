@@ -1,4 +1,4 @@
-"""What safe-control's token is used for in test_control_rights.py: one function for each row of security.md's table.
+"""What safe-control's token is used for in test_control_rights.py: one function for each row of auditing.md's table.
 
 A function yields one response for each of its attempts. Requests to the API server are dry runs, which pass admission.
 """

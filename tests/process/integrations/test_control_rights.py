@@ -1,4 +1,4 @@
-"""safe-control's own token at a real API server and store: it can do its work, and what security.md says, and no more.
+"""safe-control's own token at a real API server and store: it can do its work, and what auditing.md says, and no more.
 
 Two stores are installed. The one in `raftsafe` may restart everywhere, and the one in `vault` only in `shop`. No
 controller and no pod runs.
@@ -147,7 +147,7 @@ def outcome(responses):
 
 @EACH_STORE
 def test_the_table_in_the_manual_is_what_the_token_can_do(controls, namespace):
-    section = (ROOT / "docs/reference/security.md").read_text("utf-8").split("\n## What safe-control can do\n")[1]
+    section = (ROOT / "docs/internals/auditing.md").read_text("utf-8").split("\n## What safe-control can do\n")[1]
     documented = dict(re.findall(r"(?m)^\| (.+) \| \**(Yes|No)\** \|$", section.split("\n## ")[0]))
     found = {text: outcome(attempt(controls[namespace])) for text, attempt in ROWS.items()}
     print(*(f"| {text} | {result} |" for text, result in found.items()), sep="\n")

@@ -21,6 +21,13 @@ def test_every_invariant_names_a_function_and_a_test():
         assert re.match(r"`tests/[\w/]+\.py:\w+`", tested_by), invariant
 
 
+def test_every_guarantee_names_its_tests():
+    promises = (ROOT / "docs/reference/promises.md").read_text("utf-8").partition("\n## Stable interface\n")[0]
+    guarantees = re.findall(r"^- \*\*(.+?)\.\*\*", promises, re.M)
+    assert "Durability" in guarantees
+    assert re.findall(r"^\| (.+?) \| `tests/", section("The tests of the guarantees"), re.M) == guarantees
+
+
 def test_page_explains_every_module_that_may_decrypt():
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["importlinter"]["contracts"]
     [allowed] = [contract["allowed_importers"] for contract in contracts if contract.get("id") == "decryption"]
