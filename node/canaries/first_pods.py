@@ -286,6 +286,8 @@ class FirstPodWatch:
             return first._replace(evict="", evict_uid="")
         if idle_seconds >= PROGRESS_TIMEOUT_SECONDS:
             hint = "check that safe-control is running, and the pod's Events and disruption budget"
+            if evicted.uid in view.states:
+                hint = "that pod has also tried another secret, so this value may be right; put it again"
             return _give_up(first, f"its pod {first.evict} was not evicted {_IN_TIME}; {hint}")
         return first
 

@@ -91,6 +91,8 @@ class CanaryRestarts:
         receipt = receipts.get(pod["name"])
         if receipt is not None and self._delete_if_stuck(namespace, workload, pod, receipt, secret, canary):
             return
+        if receipt is not None and self._delete_if_shared(namespace, workload, pod, receipt, secret, canary):
+            return
         # If the secret was deleted before the canary, the old pods lack what a new one gets.
         cannot_start = "" if receipt is None or canary.absent else plan.cannot_start(receipt)
         if self._steps.is_prevented(namespace, workload, [pod], cannot_start):
@@ -119,18 +121,30 @@ class CanaryRestarts:
             return False
         if not receipt.render and pod_status.ms(pod.get("creationTimestamp")) + CLOCK_SKEW_MS < added_ms:
             return False
+        return self._delete_if_unready(namespace, workload, pod, receipt, f"without the new fields of {secret}")
+
+    def _delete_if_shared(
+        self, namespace: Namespace, workload: Workload, pod: Metadata, receipt: Sidecar, secret: str, canary: Canary
+    ) -> bool:
+        """Delete a held pod that has failed with the versions of several canaries, and return whether it was deleted.
+
+        It serves nothing, so neither a disruption budget nor a missing permission to evict is a reason to keep it.
+        """
+        if merge.is_foreign(receipt, secret) or not restart_canary.started_with(receipt, secret, canary.version):
+            return False
+        return self._delete_if_unready(namespace, workload, pod, receipt, f"with the new values of {secret} and others")
+
+    def _delete_if_unready(
+        self, namespace: Namespace, workload: Workload, pod: Metadata, receipt: Sidecar, cause: str
+    ) -> bool:
+        """Return whether the pod was deleted, and report a refusal. `cause` completes the log line."""
         try:
             is_deleted = namespace.delete_if_unready(pod, receipt.serviceaccount)
         except (ForbiddenError, UnavailableError) as error:
             self._steps.obstacles.report_refusal(namespace.name, workload, [pod], "this pod cannot be deleted", error)
             return False
         if is_deleted:
-            log.info(
-                "pod %s/%s is deleted: it is not Ready without the new fields of %s",
-                namespace.name,
-                pod["name"],
-                secret,
-            )
+            log.info("pod %s/%s is deleted: it is not Ready %s", namespace.name, pod["name"], cause)
         return is_deleted
 
     def admitted_accounts(self, receipts: Iterable[Sidecar], secret: str, canary: Canary) -> dict[str, set[str]]:

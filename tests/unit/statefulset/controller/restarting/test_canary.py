@@ -311,6 +311,21 @@ def test_only_the_named_pod_is_evicted_and_not_its_successor(api, server, start_
     assert (web.pods(), web.restarted, api.cluster.denied) == (["web-0", "web-1"], None, [])
 
 
+@pytest.mark.parametrize("ready", [False, True])
+@pytest.mark.parametrize("kind", KINDS)
+def test_failed_pod_that_two_canaries_have_shared_goes_without_an_eviction(
+    api, server, start_control, put, admit, kind, ready
+):
+    web = Workload(api, server, kind)
+    put("dHdv", canary=True)
+    web.create_pod(1, 2, ready)
+    order_eviction(web, admit)
+    forbid_evictions(api)
+    start_control().reconcile()
+    assert ("web-1" in web.pods()) == ready
+    assert "web-0" in web.pods()
+
+
 def order_restart(web, put, admit):
     """The canary is paused, and the workload can spare no pod."""
     put("dHdv", canary=True, pause=True)
