@@ -68,7 +68,14 @@ class Vacancies:
     def phases(self, canary: Canary) -> dict[str, Phase]:
         """Return the phase of each workload whose first pod is awaited."""
         awaited = (first.workload for first in canary.first_pods if first.is_awaited)
-        return {name: self._watches[name].phase for name in awaited if name in self._watches}
+        return {name: self._phase(name) for name in awaited if name in self._watches}
+
+    def _phase(self, name: str) -> Phase:
+        """A held pod is still awaited if its workload is deleted or paused, and the user must learn why none comes."""
+        update = self._updates.get(name)
+        if update is None:
+            return Phase.GONE
+        return update.phase if update.phase in _WITHOUT_NEW_PODS else self._watches[name].phase
 
     def restart_timers(self) -> None:
         self._watches.clear()
