@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from node.model._roles import Assignment, Role, WorkloadFacts, check_of, combined, decide_roles, with_role
-from node.model.answers import Standing
+from node.model.answers import HIDDEN, Standing
 from node.model.answers_consumers import Consumer, Consumers
 from node.model.evidence import JOB_KINDS, RESTARTABLE_KINDS, NotHeld
 from statefulset.client.merge import Rollout, full_name
@@ -13,6 +13,12 @@ from statefulset.client.merge import Rollout, full_name
 
 def workload_of(pod: Consumer) -> str:
     return f"{pod.namespace}/{pod.kind}/{pod.workload}"
+
+
+def describe_workload(pod: Consumer) -> str:
+    if pod.namespace == HIDDEN:
+        return "a workload in another namespace"
+    return f"{pod.kind} {pod.namespace}/{pod.workload}"
 
 
 def is_restarted(pod: Consumer) -> bool:

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from node.model._roles import CHECK_FAILS, Assignment
+from node.model._roles import CHECK_FAILS, Assignment, Check, check_of, combined
 from node.model.answers import HIDDEN, Standing
 from node.model.answers_consumers import Consumers
 from node.model.evidence import JOB_KINDS
@@ -144,6 +144,20 @@ def _describe_failing_check(workload: str, pod: Standing, risk: str) -> str:
         f"{workload} {risk}, because its check already fails with the present value ({full_name(pod)}: {answer}); "
         f"{likely_remedy(pod.unwell) or _ANY_ANSWER}"
     )
+
+
+def describe_unproven_check(rollout: Rollout, consumers: Consumers) -> list[str]:
+    """Say so if the check of the held workload has no result yet, as right after its pods have started."""
+    held = _predicted_roles.held_pods(consumers, rollout)
+    names = {f"{each.namespace}/{each.pod}" for each in held}
+    pods = [pod for pod in rollout.pods if full_name(pod) in names and pod.connected and pod.verifies]
+    with_present_value = [pod for pod in pods if _has_present_value(pod, rollout)]
+    if not with_present_value or combined(map(check_of, pods)) is not Check.UNKNOWN:
+        return []
+    return [
+        f"{_predicted_roles.describe_workload(held[0])} can undo a right value, because its check has not passed with "
+        "the present one yet; `safe doctor` shows whether it does"
+    ]
 
 
 def describe_outage(rollout: Rollout, consumers: Consumers) -> list[str]:

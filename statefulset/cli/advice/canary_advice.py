@@ -106,6 +106,7 @@ def advise(rollout: Rollout, cluster: ClusterView, consumers: Consumers | None =
         *_present_value.describe_outage(rollout, consumers),
         *_describe_untried(rollout, witnesses),
         *evidence.describe_gaps(rollout, consumers),
+        *_present_value.describe_unproven_check(rollout, consumers),
         *evidence.grouped(_find_risks(rollout, cluster, restarted - whole_restarts.with_first_pod(consumers))),
         *evidence.grouped(_find_held_traffic(rollout, cluster)),
         *(f"the risks of a restart are not all known: {why_left_out(each)}" for each in sorted(cluster.left_out)),

@@ -11,7 +11,7 @@ import contextlib
 import functools
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from node.model import kube_paths, restart_rights
@@ -32,7 +32,7 @@ from statefulset.injector.restart import REPLICA_SET, WORKLOADS, owner
 from statefulset.kube.budget import Budget
 from statefulset.kube.errors import ForbiddenError, UnavailableError
 from statefulset.kube.session import Session
-from statefulset.rollouts import _predicted_roles, evidence, rollouts, whole_restarts
+from statefulset.rollouts import _first_step, _predicted_roles, evidence, rollouts, whole_restarts
 
 if TYPE_CHECKING:
     from statefulset.client.http import Client
@@ -44,6 +44,11 @@ APPLY_TIMEOUT_SECONDS: Final = 30.0
 RESTART_PLAN: Final = "one workload is restarted to try it"
 _FIRST_POD_PLAN: Final = "one pod is replaced to try it"
 _HOLD_PLAN: Final = "one new pod of {workload} must pass verify with it before any other pod gets it"
+_NOT_BEGUN: Final = "the canary has not begun yet, and holds no pod if {workload} is scaled down or paused meanwhile"
+_PASSED_OVER: Final = (
+    "warning: the canary has begun without a held pod of {workload}, so other pods get the value unverified despite "
+    "the hold; to stop it: safe rollout undo {name}"
+)
 _PAUSED_PLAN: Final = "one pod of each workload at most gets it, and then the canary is paused"
 MAX_NAMES_SHOWN: Final = 5
 """The number of secrets or pods that one message names."""
@@ -65,7 +70,8 @@ def note_put(
 
     The secret's `consumers` are listed unless the caller has them. `version` is the one that was written.
     """
-    notes = _fetch_notes(client, name, time.monotonic() + TIMEOUT_SECONDS, consumers)
+    now = time.monotonic()
+    notes = _fetch_notes(client, name, now + TIMEOUT_SECONDS, consumers, now + _first_step.WAIT_SECONDS)
     if with_plan and notes.is_paused:
         guard = f" --if-version {version}" if version else ""
         output.note(f"{notes.plan}; next: safe rollout resume {name} --check COMMAND{guard}")
@@ -78,12 +84,13 @@ def note_put(
 def note_applied(client: Client, names: Sequence[str], consumers: Mapping[str, Consumers | None] | None = None) -> None:
     """Report how the canaries of these secrets will proceed. Secrets with the same plan share one line."""
     deadline = time.monotonic() + APPLY_TIMEOUT_SECONDS
+    first_step_deadline = time.monotonic() + _first_step.WAIT_SECONDS
     known = consumers or {}
     names_by_plan: dict[str, list[str]] = {}
     names_by_warning: dict[str, list[str]] = {}
     for name in names:
         secret_deadline = min(deadline, time.monotonic() + TIMEOUT_SECONDS)
-        notes = _fetch_notes(client, name, secret_deadline, known.get(name))
+        notes = _fetch_notes(client, name, secret_deadline, known.get(name), first_step_deadline)
         if notes.plan:
             names_by_plan.setdefault(notes.plan, []).append(name)
         for warning in dict.fromkeys(notes.warnings):  # without repetitions
@@ -133,10 +140,11 @@ def _describe_restarts(advice: Advice, with_first_pod: int) -> str:
     return f"{RESTART_PLAN} first, then the rest"
 
 
-def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | None) -> _Notes:
+def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | None, begin_by: float) -> _Notes:
     """Query the nodes and the API server for advice on a canary.
 
-    `deadline` is in monotonic seconds. The API server is queried only if the store is reached through it (`tunnel`).
+    `deadline` is in monotonic seconds, as is `begin_by`, which ends the wait for the leader's choice of a held pod. The
+    API server is queried only if the store is reached through it (`tunnel`).
     """
     rollout = None
     why = "the store did not respond in time"
@@ -161,18 +169,30 @@ def _fetch_notes(client: Client, name: str, deadline: float, known: Consumers | 
     listed = known or consumers.result_by(deadline, Consumers(error=why))
     advice = canary_advice.advise(rollout, cluster, listed)
     plan = _describe_plan(advice, rollout, len(whole_restarts.with_first_pod(listed)))
-    held = _predicted_roles.held_pods(listed, rollout)
-    if held and not rollout.is_paused and not any(map(canaries.is_in_wave, rollout.counted)):
-        plan = _describe_hold(held, listed)
-    return _Notes(plan, advice.warnings, is_paused=rollout.is_paused)
+    notes = _Notes(plan, advice.warnings, is_paused=rollout.is_paused)
+    if not _predicted_roles.held_pods(listed, rollout):
+        return notes
+    return _with_hold(notes, _first_step.wait(client, rollout, begin_by), listed)
+
+
+def _with_hold(notes: _Notes, rollout: Rollout, consumers: Consumers) -> _Notes:
+    """Promise a held pod as far as the leader has asked for one."""
+    held = _predicted_roles.held_pods(consumers, rollout)
+    if not held:
+        return notes
+    workload = _predicted_roles.describe_workload(held[0])
+    if _first_step.has_passed_over(rollout, held):
+        return replace(notes, warnings=[*notes.warnings, _PASSED_OVER.format(workload=workload, name=rollout.name)])
+    if _first_step.is_awaited(rollout):
+        notes = replace(notes, warnings=[*notes.warnings, _NOT_BEGUN.format(workload=workload)])
+    if rollout.is_paused or any(map(canaries.is_in_wave, rollout.counted)):
+        return notes
+    return replace(notes, plan=_describe_hold(held, consumers))
 
 
 def _describe_hold(held: Sequence[Consumer], consumers: Consumers) -> str:
     """Promise the hold only for the fields that a held pod reads, because `verify` proves nothing about the others."""
-    workload = f"{held[0].kind} {held[0].namespace}/{held[0].workload}"
-    if held[0].namespace == HIDDEN:
-        workload = "a workload in another namespace"
-    plan = _HOLD_PLAN.format(workload=workload)
+    plan = _HOLD_PLAN.format(workload=_predicted_roles.describe_workload(held[0]))
     shielded = _predicted_roles.shielded_by(held, consumers)
     if len(shielded) == len(consumers.consumers):
         return plan

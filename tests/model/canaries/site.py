@@ -6,6 +6,7 @@ import asyncio
 import itertools
 import json
 import re
+import time
 from types import SimpleNamespace
 from unittest import mock
 
@@ -18,6 +19,7 @@ from node.model.workloads import RESTARTED_AT
 from statefulset.cli.advice import canary_notes
 from statefulset.client.merge import Rollout
 from statefulset.controller.restarting import canary as restart_canary
+from statefulset.rollouts import _first_step
 
 from ...unit.node.canaries.cluster import Cluster, timestamp
 from ...unit.node.canaries.world import NAME, NODES
@@ -286,8 +288,8 @@ class Site(Cluster):
         for first in canary.first_pods:
             app = next(each for each in self.apps if each.full_name == first.workload)
             for pod in list(app.pods):
-                if pod.uid == first.evict_uid and self._allows_eviction(app, pod):
-                    app.remove(pod)
+                if pod.uid == first.evict_uid:
+                    self._make_room(app, pod, name)
                 if pod.name == first.restart and restart_canary.due([candidates[app.full_name]], canary):
                     app.restart()
         for namespace in ("shop", "guest"):
@@ -295,6 +297,11 @@ class Site(Cluster):
                 apps = {app.name: app for app in self.apps if app.namespace == namespace}
                 for chosen in restart_canary.due([candidates[app.full_name] for app in apps.values()], canary):
                     apps[chosen.workload[1]].restart()
+
+    def _make_room(self, app, pod, name):
+        can_be_deleted = pod.started.get(name) == NEW and not is_ready(pod)
+        if can_be_deleted or self._allows_eviction(app, pod):
+            app.remove(pod)
 
     def _allows_eviction(self, app, pod):
         budgets = [each["status"] for each in self.budgets if each["metadata"]["name"] == app.name]
@@ -338,24 +345,47 @@ class Site(Cluster):
 
     # -- `safe` --
 
-    def advice(self, name):
-        """Return what a put prints about its canary. Only the network between `safe` and the nodes is left out."""
-        record = self.store.get(name)
+    def advice(self, name, meanwhile=lambda: None):
+        """Return what a put prints about its canary. Only the network between `safe` and the nodes is left out.
+
+        `meanwhile` is called for each second that the put waits.
+        """
         api = SimpleNamespace(request=self._list, may_restart=self._may_restart, may_evict=self._may_evict)
         finder = ConsumerFinder(api, "raftsafe", self.drivers[self.leader]._clock, lambda: self.store.level)
-        consumers = asyncio.run(finder.find(record))
+        consumers = asyncio.run(finder.find(self.store.get(name)))
         assert not consumers.error
-        receipts = [pod.receipt() for pod in self.listed if pod.sidecar]
-        pods = [standing_of(record, each, int(self.now * 1000), False, record.index) for each in receipts]
-        rollout = Rollout(name=name, version=record.version, pods=pods, absent=(), canary=views.canary(record))
         client = SimpleNamespace(connection=SimpleNamespace(tunnel=None))
         lines = []
         with (
-            mock.patch.object(canary_notes.rollouts, "ask", return_value=rollout),
+            mock.patch.object(canary_notes.rollouts, "ask", lambda _, name: self._rollout(name)),
             mock.patch.object(canary_notes.output, "note", lines.append),
+            mock.patch.object(_first_step, "time", WaitingTime(meanwhile)),
         ):
             canary_notes.note_put(client, name, consumers=consumers)
         return "\n".join(lines)
+
+    def _rollout(self, name):
+        record = self.store.get(name)
+        receipts = [pod.receipt() for pod in self.listed if pod.sidecar]
+        pods = [standing_of(record, each, int(self.now * 1000), False, record.index) for each in receipts]
+        return Rollout(name=name, version=record.version, pods=pods, absent=(), canary=views.canary(record))
+
+
+class WaitingTime:
+    """Stands in for the module `time` while a put waits. It passes only by `sleep`."""
+
+    def __init__(self, each_second):
+        self._each_second = each_second
+        self._began = time.monotonic()
+        self._slept = 0.0
+
+    def monotonic(self):
+        return self._began + self._slept
+
+    def sleep(self, seconds):
+        self._slept += seconds
+        if self._slept.is_integer():
+            self._each_second()
 
 
 def _with_pod_spec(workload):

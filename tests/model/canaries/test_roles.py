@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import itertools
+
 import pytest
 
 from node.store import commands
@@ -65,6 +67,60 @@ def test_a_workload_that_can_no_longer_hold_undoes_the_value_after_a_change_of_l
     site.control_is_up = True
     assert finish(site).startswith("undone: shop/web: this Deployment has not tried the version")
     assert not had_value(mailer)
+
+
+@pytest.mark.parametrize("change", [{"replicas": 0}, {"paused": True}], ids=str)
+@pytest.mark.parametrize("second", [0, 1, 2, 3])
+def test_a_change_right_after_the_write_cannot_make_its_promise_false(change, second):
+    site, web, mailer = shop()
+    site.wrong.add(NAME)
+    site.put(b"two", canary=True)
+    seconds = itertools.count()
+
+    def meanwhile():
+        if next(seconds) == second:
+            web.spec |= change
+        web.reconcile()
+        site.step()
+
+    said = site.advice(NAME, meanwhile)
+    web.spec |= change
+    finish(site)
+    is_firm = promise(web) in said and "has not begun" not in said
+    assert is_firm != had_value(mailer)
+
+
+def test_a_write_says_so_if_the_leader_has_not_chosen_the_held_pod_yet():
+    site, _, _ = shop()
+    assert "has not begun yet, and holds no pod if Deployment shop/web" in write(site, wrong=True)
+
+
+def test_a_canary_says_why_its_held_pod_does_not_come():
+    site, web, _ = shop()
+    site.control_is_up = False
+    write(site, wrong=False)
+    site.run(9)
+    web.spec["replicas"] = 0
+    site.run(90)
+    (waiting,) = site.drivers[site.leader].waiting(site.record)
+    assert waiting.description.endswith("was scaled to zero or deleted")
+
+
+def test_a_shared_pod_that_cannot_be_removed_does_not_blame_the_value():
+    site, web, _ = shop()
+    write(site, NAME, wrong=False)
+    write(site, OTHER, wrong=True)
+    site.until(lambda: had_value(web))
+    site.control_is_up = False
+    assert finish(site).endswith("this value may be right; put it again")
+
+
+@pytest.mark.parametrize("check", ["key", "down"])
+def test_a_write_warns_of_a_check_that_has_not_passed_yet(check):
+    site = Site()
+    web = App(site, "shop/web", 2, check)
+    site.until(lambda: len(web.ready) == 2)
+    assert ("can undo a right value" in write(site, wrong=False)) == (check == "down")
 
 
 def test_a_workload_that_was_unhealthy_takes_part_again_once_it_has_recovered():
@@ -138,11 +194,13 @@ def test_a_canary_that_waits_for_a_user_commits_nothing():
     assert site.outcome == "running"
 
 
+@pytest.mark.parametrize("may_evict", [True, False])
 @pytest.mark.parametrize("steps_between", [0, 45])
 @pytest.mark.parametrize("wrong", [NAME, OTHER])
 @pytest.mark.parametrize("replicas", [1, 2, 4])
-def test_a_right_value_is_not_lost_for_another_secrets_wrong_one(replicas, wrong, steps_between):
+def test_a_right_value_is_not_lost_for_another_secrets_wrong_one(replicas, wrong, steps_between, may_evict):
     site, _, mailer = shop(replicas)
+    site.evictions_allowed = may_evict
     write(site, NAME, wrong=wrong == NAME)
     for _ in range(steps_between):
         site.step()

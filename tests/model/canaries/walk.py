@@ -43,6 +43,8 @@ class Walk:
         self.step = 0
         self.may_lose_right_value = False
         """A lasting change has left a workload unable to try a value."""
+        self.changed_before_begin = set()
+        """The secrets whose canary had not begun when a workload's spec changed, although their put had returned."""
         self.paused_at = {}
         self.quiet = None, 0
 
@@ -50,19 +52,24 @@ class Walk:
         """Raises AssertionError."""
         self._build()
         self._plan()
-        for self.step in range(MAX_STEPS):
-            for action in self.later.pop(self.step, ()):
-                action()
-            self.site.step()
-            self._log_state()
+        self._write(NAME)
+        while self.step < MAX_STEPS and (self.step <= 30 or any(map(self.site.is_on_trial, self.said))):
+            self._take_step()
             for name in self.said:
                 self._check_hold(name)
                 self._resume_in_time(name)
             self._check_commits()
-            if self.step > 30 and not any(map(self.site.is_on_trial, self.said)):
-                break
         for name in self.said:
             self._check_outcome(name)
+
+    def _take_step(self):
+        """A put that waits takes steps too, so that anything can happen before the leader's first decision."""
+        actions = self.later[self.step]
+        while actions:
+            actions.pop(0)()
+        self.site.step()
+        self._log_state()
+        self.step += 1
 
     # -- the site and its events --
 
@@ -93,14 +100,13 @@ class Walk:
 
     def _plan(self):
         pick = self.random.choice
-        self._write(NAME)
         if self.random.random() < 0.25:
             self.later[pick([0, 0, 1, 3, 25])].append(lambda: self._write(OTHER))
         for _ in range(pick([0, 1, 2, 2, 3, 4])):
             app = pick([self.web, self.web, *self.site.apps])
             event = pick(EVENTS)
             steps = self.random.randint(3, 30)
-            when = self.random.randrange(pick([4, 12, 40, 90]))
+            when = self.random.randrange(pick([2, 4, 12, 40, 90]))
             self.later[when].append(lambda event=event, app=app, steps=steps: self._disturb(event, app, steps))
 
     def _write(self, name):
@@ -115,7 +121,7 @@ class Walk:
         request = requests.Put(fields={"value": b"two"}, canary=not is_marked)
         request = _always_canary.as_required(self.site.store.get(name), request)
         self.site.put(b"two", canary=request.canary, pause=pause, name=name)
-        self.said[name] = self.site.advice(name)
+        self.said[name] = self.site.advice(name, self._take_step)
         self.log(f"put {name}, wrong: {name in self.site.wrong}, paused: {pause}\n{self.said[name]}")
 
     def _disturb(self, event, app, steps):
@@ -144,7 +150,8 @@ class Walk:
 
     def _interrupt(self, event, app, steps):
         site = self.site
-        if event == "paused Deployment" and app.kind == "Deployment" and not self._awaits_first_step():
+        if event == "paused Deployment" and app.kind == "Deployment":
+            self._note_change_of_spec()
             self._for_a_while(app.spec, "paused", True, steps)
         elif event == "no API server":
             self._for_a_while(vars(site), "api_is_up", False, min(steps, 12))
@@ -154,8 +161,7 @@ class Walk:
             self._for_a_while(vars(app), "can_schedule", False, steps)
 
     def _resize(self, event, app):
-        if self._awaits_first_step():
-            return
+        self._note_change_of_spec()
         replicas = app.spec["replicas"]
         if event == "budget":
             self.site.add_budget(app, allowed=0)
@@ -164,10 +170,11 @@ class Walk:
         if event != "scale up":
             self.may_lose_right_value |= event == "scale to zero" or app.kind == "StatefulSet" or "strategy" in app.spec
 
-    def _awaits_first_step(self):
-        """The put cannot foresee a change of a workload's spec in the second before the leader's first decision."""
-        records = map(self.site.store.get, self.said)
-        return any(record.trying is not None and record.index == record.trying.index for record in records)
+    def _note_change_of_spec(self):
+        for name in self.said:
+            record = self.site.store.get(name)
+            if record.trying is not None and record.index == record.trying.index:
+                self.changed_before_begin.add(name)
 
     def _for_a_while(self, settings, key, value, steps):
         settings[key] = value
@@ -191,6 +198,8 @@ class Walk:
     def _is_promised(self, name):
         """Whether the put has not said that some pod may get the value before a held one."""
         said = self.said[name]
+        if "has not begun yet" in said and name in self.changed_before_begin:
+            return []
         if match := PROMISE.search(said):
             return [app for app in self.site.apps if app.check and match[3] in (None, app.name)]
         if "despite the hold" in said or "cannot spare a pod" in said:
@@ -224,7 +233,6 @@ class Walk:
         elif site.is_undone(name):
             # Without a hold, a pod can fail for either of two secrets, and the undo names the other one.
             is_unprotected = bool(site.wrong) and not all(self.web in self._is_promised(each) for each in self.said)
-            is_unprotected |= bool(site.wrong) and not site.evictions_allowed  # their shared pod cannot make room
             was_warned = "can undo a right value" in self.said[name]
             why = site.store.get(name).canary.why
             assert self.may_lose_right_value or is_unprotected or was_warned, f"right value of {name} undone: {why}"

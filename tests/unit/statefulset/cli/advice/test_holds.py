@@ -20,12 +20,14 @@ from statefulset.cli.sealing import seal
 from statefulset.client.connection import Connection
 from statefulset.client.decoding import decode
 from statefulset.client.merge import Rollout
+from statefulset.client.together import BackgroundCall
 from statefulset.controller.safesecrets import reconcile
 from statefulset.controller.safesecrets.secrets import SecretReconciler
 from statefulset.controller.store import Store
 from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
 
+from .....waiting import until
 from ..in_cluster import api
 from ..node_view import NAME, kubernetes
 
@@ -58,12 +60,33 @@ def admit(node, **pods):
     node.store.apply(node.raft.index, encode(command, node.store.level))
 
 
+@pytest.fixture
+def put_and_begin(safe, kubernetes):
+    """Returns a function that puts a value, and lets the leader take the given first step while the put waits."""
+
+    def put(**step):
+        command = BackgroundCall(lambda: safe("put", NAME, "--canary", stdin=b"two"))
+        until(lambda: kubernetes.node.store.get(NAME).trying, "the canary is stored")
+        admit(kubernetes.node, **step)
+        return command.result().error
+
+    return put
+
+
 @pytest.mark.parametrize("web", [{}, {"replicas": 3}, {"replicas": 2, "kind": "StatefulSet"}])
-def test_a_workload_that_can_be_held_gets_only_the_plan(safe, kubernetes, web):
+def test_a_workload_that_can_be_held_gets_only_the_plan(put_and_begin, kubernetes, web):
     add_web(kubernetes, **web)
-    said = safe("put", NAME, "--canary", stdin=b"two").error
-    workload = f"{web.get('kind', 'Deployment')} payments/web"
-    assert said.splitlines() == [f"one new pod of {workload} {PLAN}; follow it: safe rollout status {NAME} --wait"]
+    kind = web.get("kind", "Deployment")
+    said = put_and_begin(first_pods=(FirstPod(f"payments/{kind}/web", "payments/api", 0),), has_hold=True)
+    plan = f"one new pod of {kind} payments/web {PLAN}"
+    assert said.splitlines() == [f"{plan}; follow it: safe rollout status {NAME} --wait"]
+
+
+def test_no_hold_is_promised_if_the_leader_begins_elsewhere(put_and_begin, kubernetes):
+    add_web(kubernetes)
+    said = put_and_begin(first_pods=(FirstPod("payments/Deployment/worker", "payments/api", 0),))
+    assert PLAN not in said
+    assert "warning: the canary has begun without a held pod of Deployment payments/web" in said
 
 
 def test_no_hold_is_promised_for_a_field_that_only_a_worker_reads():
