@@ -18,7 +18,14 @@ from .. import waiting
 HERE: Final = Path(__file__).parent
 ROOT: Final = HERE.parents[1]
 CACHE: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "raftsafe-lab")
-PATH: Final = f"{CACHE}/kubernetes/bin:{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin"
+_INSTALLER: Final = (HERE / "install").read_text()
+_DEFAULT_KUBERNETES: Final = re.findall(r"^default_version=(.+)", _INSTALLER, re.M)[0]
+KUBERNETES: Final = os.environ.get("RAFTSAFE_LAB_KUBERNETES") or _DEFAULT_KUBERNETES
+"""The lab's minor version of Kubernetes, such as 1.30."""
+KUBERNETES_PROGRAMS: Final = (
+    CACHE / ("kubernetes" if KUBERNETES == _DEFAULT_KUBERNETES else f"kubernetes-versions/{KUBERNETES}") / "bin"
+)
+PATH: Final = f"{KUBERNETES_PROGRAMS}:{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin"
 HELM: Final = {major: CACHE / f"helm{major}" / "bin" / "helm" for major in (3, 4)}
 PATIENCE: Final = 600.0
 """Seconds for anything to happen. Only a failure uses them up."""
@@ -49,8 +56,8 @@ until = functools.partial(waiting.until, seconds=PATIENCE, pause=0.5, ignore=Lab
 
 
 def missing_packages() -> list[str]:
-    lists = "".join(re.findall(r"^(?:debian|conda)=\((.*?)\)", (HERE / "install").read_text(), re.M | re.S))
-    needs = (each.split("=")[:2] for each in lists.split())
+    lists = "".join(re.findall(r"^(?:debian|conda)=\((.*?)\)", _INSTALLER, re.M | re.S))
+    needs = (each.strip('"').split("=")[:2] for each in lists.split())
     return sorted({package for what, package in needs if not shutil.which(what, os.F_OK, PATH)})
 
 

@@ -72,6 +72,7 @@ def run(suite: Suite, root: Path, folder: Path, *, tenth: bool) -> Result:
     with tempfile.TemporaryDirectory(prefix="raftsafe-long.", dir="/var/tmp") as work, log.open("wb") as output:
         Path(work).chmod(0o755)
         env = {name: text for name, text in os.environ.items() if name not in ("KUBECONFIG", "PYTHONDONTWRITEBYTECODE")}
+        env["RAFTSAFE_LAB_KUBERNETES"] = suite.kubernetes
         for command in _commands(suite, arguments, work):
             if code := _call(command, cwd=root, env=env, stdout=output, stderr=output, stdin=subprocess.DEVNULL):
                 break

@@ -21,6 +21,8 @@ RELEASES: Final = (
     "75136d8d",
 )
 """The commit of each release, oldest first."""
+OLDEST_KUBERNETES: Final = "1.30"
+"""The oldest version that the chart accepts."""
 
 
 @dataclass(frozen=True)
@@ -34,6 +36,8 @@ class Suite:
     seeds: int = 0
     python: str = ""
     """The version of conda-forge's Python. It lacks os.memfd_create and os.pidfd_open, and is run without root."""
+    kubernetes: str = ""
+    """The lab's version of Kubernetes, if it is not the default."""
 
 
 SUITES: Final = (
@@ -44,6 +48,8 @@ SUITES: Final = (
     ),
     Suite("applications", installers=(LAB, INTEGRATIONS)),
     Suite("shop", installers=(LAB,)),
+    Suite("e2e-on-oldest", "--only main", (LAB,), environment="e2e", kubernetes=OLDEST_KUBERNETES),
+    Suite("shop-on-oldest", "", (LAB,), environment="shop", kubernetes=OLDEST_KUBERNETES),
     Suite("shop-without-hold", "--hold no", (LAB,), environment="shop"),
     *(Suite(name, installers=(LAB,)) for name in ("charts", "twins", "healing", "machines", "combined", "release")),
     Suite("integrations", "-m nightly", (LAB, INTEGRATIONS, "tests/process/integrations/install-older-databases")),

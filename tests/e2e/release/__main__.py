@@ -84,7 +84,7 @@ def keep(output: Output) -> None:
     except BaseException:
         lab.down()
         raise
-    env = site.env | {"PATH": ":".join(map(str, (*TOOLS, host.CACHE / "kubernetes/bin")))}
+    env = site.env | {"PATH": ":".join(map(str, (*TOOLS, host.KUBERNETES_PROGRAMS)))}
     lines = [f"export {name}={shlex.quote(value)}{':$PATH' if name == 'PATH' else ''}\n" for name, value in env.items()]
     (lab.folder / "env").write_text("".join(lines))
     print(f"The release is in {site.registry}. To use it:\n  source {lab.folder / 'env'}")
