@@ -7,10 +7,16 @@ Each read has a limit. Input over it is refused and never truncated. A pipe yiel
 the same pipe is refused: it would get nothing, or wait forever. No error repeats a path or any content, since either
 may be a secret value. tests/unit/statefulset/test_reader.py keeps other ways to read a file out of the package.
 
-Besides the limits in docs/reference/commands.md, there are these: 16 MiB for a kubeconfig, a file that it references,
-or a CA file; 1 MiB for the output of an exec plugin; 64 KiB for a key file; 16 KiB for a token; and 2,000,000 lines for
-any text file. A file of `safe apply` can have 1,000,000 keys and values, a kubeconfig 300,000, and any YAML 100 levels.
-An audit log can have 16 MiB per line and, from a pipe, 1,000,000 lines or 256 MiB without a new audit line.
+These are the limits:
+
+- A .env or JSON file of fields: 8 MiB.
+- A file of `safe apply` or `safe doctor -f`: 64 MiB. The former can have 1,000,000 keys and values, and no YAML alias.
+- One apply: 100,000 secrets, and 128 MiB of base64.
+- A backup from a pipe, which is copied to TMPDIR: 2 GiB.
+- A kubeconfig, a file that it references, or a CA file: 16 MiB. A kubeconfig can have 300,000 keys and values.
+- The output of an exec plugin: 1 MiB. A key file: 64 KiB. A token: 16 KiB.
+- Any text file: 2,000,000 lines. Any YAML: 100 levels.
+- An audit log: 16 MiB per line and, from a pipe, 1,000,000 lines or 256 MiB without a new audit line.
 """
 
 from __future__ import annotations

@@ -9,6 +9,9 @@ and the version is undone if that workload cannot start a pod.
 
 Secrets that are written together share a held pod, because they may work only together. If it fails, neither is blamed,
 and each gets a pod of its own in turn (_precedence.py).
+
+node/model/_roles.py chooses among several workloads that hold. One that is paused or unhealthy at the write is skipped,
+so that a revoked key which has made its pods fail can still be replaced.
 """
 
 from __future__ import annotations

@@ -3,6 +3,10 @@
 The wave has the pods that reload the secret. Once its first has passed, one of each other workload follows.
 Below the storage level AUTHORS, none follows. A workload that reads the secret at startup has a first pod instead
 (_vacancies.py). A pod that terminates gets a successor. Only the failure of a pod undoes the version.
+
+A workload that cannot spare a pod keeps the previous value during a pause. It gets a first pod by a restart only if no
+other workload can try the version, if it holds, or if it is a Deployment with a rolling update and no other workload
+has a readiness probe. A failed `--check` undoes only the checked secret, even if the pod has another paused one.
 """
 
 from __future__ import annotations

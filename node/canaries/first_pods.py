@@ -13,6 +13,9 @@ restarted if it cannot spare a pod, and its rolling update keeps an old one.
 A paused canary has no time limits, and gives up a first pod only when that terminates, even after it has passed.
 
 Every step is stored in a FirstPod, so a new leader or another safe-control continues where one has stopped.
+
+No time limit runs while the evicted pod terminates, or while the first pod is Pending. If a pod of a StatefulSet is
+already terminating, the canary waits up to five minutes to use its replacement.
 """
 
 from __future__ import annotations

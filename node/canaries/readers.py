@@ -1,4 +1,9 @@
-"""Matches the pods of a canary with the fields that its version changes (node/model/field_changes.py). Pure."""
+"""Matches the pods of a canary with the fields that its version changes (node/model/field_changes.py). Pure.
+
+A release that takes a new field through `envFrom` starts without it. Only if its pods do not become Ready does one get
+the field first, and the outcome is `untried` either way. A Job, or a pod without `notify: restart`, gets a new field
+only after the canary.
+"""
 
 from __future__ import annotations
 

@@ -16,6 +16,10 @@ and that workload's other new pods get the previous version.
 
 Below the storage level FIRST_PODS, the stage begins with step 2. Below EVIDENCE, service accounts can only be admitted
 one after the other, up to MAX_ACCOUNTS.
+
+In a rotation with overlap, this stage runs only for a step that changes the current value, and not for one that changes
+only `.next` or `.previous`. A workload is skipped if it is paused, scaled to zero, `OnDelete`, already unhealthy, or
+gets no running pod. safe-control restarts it after the canary.
 """
 
 from __future__ import annotations

@@ -39,6 +39,12 @@ paused only if its own write asks for that. Such a write cannot join a canary th
 A change of grants or of the validity window applies inside and outside a canary. A window is rejected if either version
 would then end before it begins. Rotation settings that do not fit the settled version's fields apply only to the
 version on trial.
+
+A put or patch of an unchanged value creates a version, and an apply does not. Neither notifies or restarts a pod. A
+write without a canary gives its value to all pods, even one that is on trial or was undone. To postpone a canary, undo
+it and write again, because a patch of the window applies to all pods. An apply that changes no value acts like such a
+patch, so a not-before time must leave Git before its scheduled version is discarded. A canary of a value that was
+undone tries it again. `safe backup restore --replace` also restores or removes `always_canary`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,14 @@
 """Reads and validates the sidecar's SAFE_* environment variables, once, before anything starts.
 
 A sidecar runs in its users' pods, so each invalid setting raises a SettingsError of one line that names the variable.
+
+The files of SAFE_CA_FILE and SAFE_TOKEN_FILE are read again for each connection. SAFE_TARGET is a subdirectory of its
+volume, because applications reach the files through symbolic links, and in the volume's root Linux lets only a link's
+owner follow it.
+
+SAFE_OPTIONAL_FILES is a list such as `db.json,mail.txt`. SAFE_PLAIN_VIEW=true adds the directory `..plain`, which shows
+each secret's own files even if an optional rendered file has the same path. SAFE_REPLACE_RESTRICTED lists the
+containers whose file of replaced variables gets the permissions of SAFE_FILE_MODE.
 """
 
 import socket

@@ -2,6 +2,8 @@
 
 Scripts and dashboards match on the codes, so a code never changes. docs/troubleshooting.md has a row for each, and also
 for the codes that only one program uses: the errors of `safe` itself, and the Events of SafeSecrets and canaries.
+
+If only a rendered file does not fit into the volume of a running pod, the code is `render_failed`, not `no_space`.
 """
 
 from typing import Any, Final, NamedTuple

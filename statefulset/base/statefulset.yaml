@@ -39,6 +39,7 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: node
         # Velero would copy these memory volumes, and `run` holds the root key. The other exists with a KMS plugin.
+        # An overlay that sets this annotation must keep both in it.
         backup.velero.io/backup-volumes-excludes: run,kms-socket
     spec:
       priorityClassName: raftsafe-store
@@ -209,6 +210,7 @@ spec:
               # counts active page cache. See "Sizing" in docs/operating.md.
               memory: 256Mi
             limits:
+              # This barely holds a full store.
               memory: 4Gi
           terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:

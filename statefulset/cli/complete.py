@@ -1,6 +1,8 @@
 """Completes the names of secrets in the shell, from those that the user may list.
 
 A shell must not wait, so completion never goes through an API server, and any failure gives no suggestions.
+
+Secret names are completed only with SAFE_SERVER, or for the store of `safe dev`.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@
 2. The admin socket of the store node in this pod.
 3. A `safe dev` that this user runs on this host.
 4. A kubeconfig.
+
+The options --context, --store-namespace and --as-service-account skip to the kubeconfig, and conflict with SAFE_SERVER.
+The variable SAFE_NAMESPACE alone does not change the order. The token of --as-service-account is valid for one hour.
 """
 
 from __future__ import annotations

@@ -292,7 +292,10 @@ class Rollout:
 
     @property
     def complete(self) -> bool:
-        """Whether every counted pod is up to date, no pod can be missing from the list, and nothing delays it."""
+        """Whether every counted pod is up to date, no pod can be missing from the list, and nothing delays it.
+
+        `current` alone does not say so, because it also counts the pods that keep the previous version during a canary.
+        """
         is_waiting = self.unasked or self.tried or self.awaits_applier or self.locked_out or self.restarting
         is_unproved = self.unlisted not in ("", OLD_STORE) or self.unstarted or self.refused
         return self.current == len(self.counted) and not (is_waiting or is_unproved)

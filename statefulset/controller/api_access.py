@@ -8,6 +8,9 @@ while no other replica works fully. It cannot learn that from the API server, so
 
 While its token or CA is refused, safe-control still injects sidecars, but does not fit them to LimitRanges and
 ResourceQuotas. It also does not apply SafeSecrets, restart workloads or replace members.
+
+The kubelet replaces a rejected token within ten minutes. A new pod gets one at once, so `kubectl rollout restart` is
+faster.
 """
 
 from __future__ import annotations

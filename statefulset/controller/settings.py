@@ -1,4 +1,12 @@
-"""Settings of `safe-control run`, read once from the environment."""
+"""Settings of `safe-control run`, read once from the environment.
+
+The addresses default to the store's Services in SAFE_NAMESPACE. With the default of SAFE_SERVER_TEMPLATE, the check
+before a store node is stopped connects to the pod's IP address, and expects that host name in the node's certificate. A
+replica without access to the API server asks at SAFE_REPLICAS_ADDRESS whether another one works.
+
+The init container `safe-control identity` reads SAFE_DATA_DIR, SAFE_IDENTITY_DIR, SAFE_CLUSTER and SAFE_KMS_SOCKET
+instead, which mean the same as for a node.
+"""
 
 from __future__ import annotations
 

@@ -22,6 +22,10 @@ any webhook can choose.
 
 safe-control does not revert an edit if Helm, server-side apply or another controller manages the configuration. It may
 not widen a webhook, so it cannot restore an overlay that matches more requests than raftsafe's own manifest.
+
+If the default store is removed, another becomes the default. A store in the namespace `raftsafe` applies the default
+configuration itself, so Helm and server-side apply report a conflict if another store already has it. `helm uninstall`
+leaves the default configuration of a store in any other namespace.
 """
 
 from __future__ import annotations

@@ -4,6 +4,10 @@ Rows are produced and printed incrementally, so memory does not grow with the an
 
 The *ledger* has collected the exposures from the logs. A *kept* version is one that the store still has in the secret's
 history, which lists the newest first.
+
+The column HOW says how a value was exposed: the store `sent` it, a client `claimed` to have it, a user `read` or
+`wrote` it, it was in a `backup`, or a store node ran on the Kubernetes node in question (`replica`). In JSON, `rotate`
+lists the secrets to rotate, and `complete` is false if the logs have a gap.
 """
 
 from __future__ import annotations

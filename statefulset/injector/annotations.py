@@ -6,6 +6,9 @@ or wrong secrets, which is noticed much later.
 The `_parse_` functions raise ValueError with a text that completes "annotation NAME must be".
 
 Values are literal: `$$` and `$(NAME)` are not expanded. Commas, spaces or line breaks separate the items of a list.
+
+`size` is rounded up to a multiple of 64Ki. If the user IDs of all containers exceed 65535, the default of `user` is
+that of the first container, as on OpenShift.
 """
 
 from __future__ import annotations

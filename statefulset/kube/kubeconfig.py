@@ -6,6 +6,9 @@ A combination of fields that kubectl rejects, but whose meaning is clear, gets a
 tests/packaging/manifests/kubeconfig compares the result with kubectl's requests; add a case there for each new field.
 
 https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/
+
+Unlike kubectl, `safe` ignores kuberc with its plugin allowlist, and refuses a redirect to another server. It writes
+only refreshed OIDC tokens back.
 """
 
 from __future__ import annotations

@@ -8,6 +8,9 @@ https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/cer
 
 The token is an HMAC of the current hour under the certificate's key, and other users see only its SHA-256. Without a
 certificate, the HMAC's key is the user's bearer token, or a random key if that token has fewer than 32 characters.
+
+Behind an authenticating proxy other than Rancher, each command first tries the user's own token, which the store audits
+as `token_rejected`.
 """
 
 from __future__ import annotations

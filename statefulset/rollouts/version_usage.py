@@ -6,6 +6,10 @@ The result is based on what pods report to their store nodes. A pod that has not
 A `Standing` is a pod's report for one secret: `version` is in its files, and `in_use` is what a pinned application
 started with (0 for none, None if unknown). A *former store* is one that served the pod before this one. A disconnected
 pod on a NotReady Kubernetes node is *stranded*.
+
+A pinned pod whose container has restarted may have read a newer version, so it is listed under each that it may have.
+The result cannot account for a pod in `init` mode that started more than a day ago, or before the last start of the
+store node that served it.
 """
 
 from __future__ import annotations

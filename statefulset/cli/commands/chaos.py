@@ -1,4 +1,8 @@
-"""`safe chaos`: kill nodes while secrets are rotated and read, and check what the applications saw."""
+"""`safe chaos`: kill nodes while secrets are rotated and read, and check what the applications saw.
+
+The first fault always hits the leader. In a cluster, all store nodes must be ready at the start, and a run lasts at
+most two hours. If the store has no persistent volumes, the run never kills a majority.
+"""
 
 from __future__ import annotations
 

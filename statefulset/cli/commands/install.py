@@ -1,6 +1,10 @@
 """`safe install`: print the manifests of an installation, for `kubectl apply -f -`.
 
 It contacts no cluster, so its output can be reviewed, committed to Git and compared before anybody applies it.
+
+The order of an uninstallation matters: safe-control must remove the SafeSecrets' finalizers, and must be gone before
+the CA bundles that it publishes are deleted. Running pods keep their files, except those of a SafeSecret without
+`deletionPolicy: Retain`. On a cluster without RBAC, the first `kubectl delete` may leave the CRD.
 """
 
 from __future__ import annotations
@@ -234,7 +238,7 @@ def install(
       safe install | kubectl diff -f -
     \b
     Uninstall it, with its namespace, root key and PVCs, which deletes every secret. First move all workloads back to
-    Kubernetes Secrets, as "Leaving raftsafe" in the manual describes. Then delete the SafeSecrets in each namespace
+    Kubernetes Secrets, as docs/operating.md describes. Then delete the SafeSecrets in each namespace
     that this store serves. Keep those of other stores, or their secrets are deleted too:
       kubectl delete safesecrets --all --namespace NAMESPACE
       safe install | kubectl delete -f -

@@ -5,6 +5,11 @@ values.
 
 `spec` is the mapping that declares one secret, and `written` is a field's value as the file has it: a string, or a
 mapping such as {file: PATH}. A field is *blank* if its value is a YAML null. It must not replace a stored value.
+
+A blank field that replaces no other value is stored as written, with a note. In a Kubernetes Secret it is always
+refused. Times must be absolute, so that every run has the same result. In piped input, paths are relative to the
+current directory. A dry run reads the stored values, which is audited. After a failure, --json sorts the secrets into
+`secrets`, `not_applied` and `unknown`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,15 @@
-"""Parses .env files. The format has no specification, so the reference is dash, python-dotenv and Node's dotenv.
+r"""Parses .env files. The format has no specification, so the reference is dash, python-dotenv and Node's dotenv.
 
-Input that all three read alike is accepted. Where they differ, a value that fills one line is read as described in
-docs/reference/commands.md, with a warning; anything else is refused, because a guess could change a value. No variable
-is substituted. No message quotes a line, name or value, because any of them may be a secret in the wrong place.
+Input that all three read alike is accepted. Where they differ, a value that fills one line is read as below, with
+a warning, if no comment follows it. Anything else is refused, because a guess could change a value.
+
+    "a\nb", also \r and \t       a newline, a carriage return or a tab in place of the escape
+    "pa\$s", also \" and \\      the character without the backslash
+    'a\\b', '${NAME}'            as written
+    a&b, also with ; | < > ( )   as written, without quotes; likewise a leading ~
+
+No variable is substituted. No message quotes a line, name or value, because any of them may be a secret in the wrong
+place.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
 """Defines the options from which `put`, `patch` and `seal` take values, and reads those values.
 
 A value is never an argument. No message quotes a value or a file name, which may be a value in the wrong place.
+
+An empty value needs no --allow-empty if a file states it, as `""` or as the .env line `NAME=`. --from-json stores
+numbers and booleans as written, and rejects lists, objects and null. --from-dir skips dotfiles, desktop.ini and
+Thumbs.db. A text file must be UTF-8 or have a byte-order mark, because guessing the encoding could change a password.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The syntax, the names and the precedence are those of `raftsafe.io/env` (sidecar/render/formats.py), with one exception:
 a field that the user has given another name leaves its usual one to any other field. No error contains a value.
+
+Without -n, the first secret's namespace takes the place of the pod's. The variables override those of the shell. A
+value must be UTF-8 without NUL bytes, and shorter than 128 KiB.
 """
 
 from __future__ import annotations

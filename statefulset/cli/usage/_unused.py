@@ -1,4 +1,8 @@
-"""Finds the secrets that no pod holds and no workload asks for, and those of which that cannot be known."""
+"""Finds the secrets that no pod holds and no workload asks for, and those of which that cannot be known.
+
+A pod without `raftsafe.io/secrets` uses every secret that it is granted. Deleted secrets, the store's own, and those
+with an applier are never listed.
+"""
 
 from __future__ import annotations
 

@@ -17,6 +17,7 @@ spec:
   accessModes: [ReadWriteOnce]
   resources:
     requests:
+      # This is enough for 14 backups of about 500 MiB. A full store needs 18Gi.
       storage: 8Gi
 ---
 apiVersion: batch/v1

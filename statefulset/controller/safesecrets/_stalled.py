@@ -6,6 +6,8 @@ Helm 4 and Flux judge a resource with kstatus, for which Ready=False means "in p
 kstatus ignores a condition's own generation. So the condition must be gone when a new generation is observed.
 
 https://github.com/kubernetes-sigs/cli-utils/blob/master/pkg/kstatus/README.md
+
+Helm fails early on Stalled from 4.1.1.
 """
 
 from __future__ import annotations

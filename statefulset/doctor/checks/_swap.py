@@ -1,6 +1,9 @@
 """Checks whether the kubelet can give swap to the store's containers.
 
 https://kubernetes.io/docs/concepts/cluster-administration/swap-memory-management/
+
+It does not read the kubelet's `swapBehavior`, and with cgroup v2 only `LimitedSwap` swaps pods. The pods' own logs say
+whether they can be swapped.
 """
 
 from __future__ import annotations

@@ -1,4 +1,14 @@
-"""Runs the checks of workloads. Each ends with an `ok` finding, which counts only if nothing else was found."""
+"""Runs the checks of workloads. Each ends with an `ok` finding, which counts only if nothing else was found.
+
+The checks see the cluster as it will be: an object of the input replaces the live one, and all others stay. A Helm hook
+sees only what exists when it runs. Without -f, problems are only warnings, and there are no dry runs or quota checks.
+
+These are not checked: whether an unchanged Secret equals the store, whether sealed values decrypt, whether
+`raftsafe.io/entrypoint` matches the image (`safe move` does that), whether an earlier version that new pods get during
+a canary has the keys, policies that depend on who creates a pod, concurrent Jobs under a quota, whether rendered files
+fit the volume, `ipBlock` rules, custom resources other than KEDA's ScaledObjects, and the keys that a template reads.
+Templates need the extra `raftsafe[template]`.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 The new rendering is compared with the Kubernetes Secret, which holds the previous one. The store's value may rightly
 have moved on, so it only shows whether a change has been made there too. No finding holds a value.
+
+With Helm's JSON, values that the chart generates at random are ignored. A hash of a changed setting can look random
+too, and is then missed. Without the right to reveal, only sizes are compared, so the check can keep failing after a
+`safe patch` of the same size.
 """
 
 from __future__ import annotations

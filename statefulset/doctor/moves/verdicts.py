@@ -1,4 +1,7 @@
-"""Reports what the API server's dry runs hold against a moved pod, but not against its twin. Pure."""
+"""Reports what the API server's dry runs hold against a moved pod, but not against its twin. Pure.
+
+A policy's message can quote anything in the pod's spec. Only values whose names suggest a credential are hidden.
+"""
 
 from __future__ import annotations
 
