@@ -37,7 +37,7 @@ class Finding:
     label: str = field(default="", compare=False, repr=False)
     """What stands for it there, unless it is the first of them."""
     note: str = field(default="", compare=False, repr=False)
-    """The part of an `ok` finding that `safe doctor -f` shows."""
+    """The part of an `ok` finding that the text shows. --json has all of it."""
 
 
 Check = Callable[[Facts], Iterator[Finding]]

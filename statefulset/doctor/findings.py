@@ -114,20 +114,37 @@ def relevant(facts: Facts, findings: Sequence[Finding]) -> list[Finding]:
 def report(findings: Sequence[Finding], where: str) -> str:
     """Format the findings as text, with the failures last, where a terminal still shows them.
 
-    Checks that were skipped for the same reason share an entry.
+    Checks that have passed are only named, unless they have a note or a remedy. Those that were skipped for the same
+    reason share an entry.
     There must be at least one finding. `where` describes the store that was examined.
     """
     entries: dict[tuple[Level, str, str, str], list[str]] = {}
     for finding in sorted(findings, key=lambda each: WORST_FIRST.index(each.level), reverse=True):
+        if finding.level == "ok" and not finding.remedy:
+            continue
         # The key of a skipped check omits its name, so that those with the same reason are merged.
         key = finding.level, "" if finding.level == "skipped" else finding.check, finding.what, finding.remedy
         entries.setdefault(key, []).append(finding.check)
     indent = " " * (max(len(finding.level) for finding in findings) + 2)
     lines = [output.wrapped(summary(findings)), output.wrapped(where, "checked: "), ""]
+    passed = _passed_checks(findings)
+    if passed:
+        lines.append(output.wrapped(", ".join(passed), "ok".ljust(len(indent)), indent))
+    noted = (finding for finding in findings if finding.level == "ok" and finding.note)
+    lines += (output.wrapped(f"{each.check}: {each.note}", "ok".ljust(len(indent)), indent) for each in noted)
     for (level, _, what, remedy), checks in entries.items():
         lines.append(output.wrapped(f"{', '.join(dict.fromkeys(checks))}: {what}", level.ljust(len(indent)), indent))
         lines += [output.wrapped(remedy, f"{indent}-> ", f"{indent}   ")] if remedy else []
+    levels = {finding.level for finding in findings}
+    if levels.isdisjoint({"FAIL", "warn"}):  # otherwise the last line is the remedy of the worst finding
+        lines.append("nothing to fix in what could be checked" if "skipped" in levels else "nothing to fix")
     return "\n".join(lines)
+
+
+def _passed_checks(findings: Sequence[Finding]) -> list[str]:
+    """Name the checks that have no entry of their own in the report."""
+    with_entry = {finding.check for finding in findings if finding.level != "ok" or finding.remedy or finding.note}
+    return list(dict.fromkeys(finding.check for finding in findings if finding.check not in with_entry))
 
 
 def summary(findings: Sequence[Finding]) -> str:

@@ -46,7 +46,8 @@ def doctor(
 
     With a kubeconfig it checks everything: the installed objects, nodes, certificates, clocks, permissions, the
     webhook, storage, sidecars, SafeSecrets and workloads. In a store pod, or with `safe dev`, it checks what the nodes
-    know, and reports the rest as `skipped`, with the reason.
+    know, and reports the rest as `skipped`, with the reason. Most checks that pass are only named, and --json
+    has what they observed.
 
     With -f, it checks whether the workloads in manifests would run from the store. It changes nothing. If they
     change a replaced Secret, it may read the store's values to compare them, which is audited. It prints none.

@@ -59,7 +59,9 @@ def canaries(facts: Facts) -> Iterator[Finding]:
     paused = list(_paused(facts.canaries, facts.now_ms))
     yield from paused
     if not (undone or slow or paused):
-        yield Finding("canaries", "ok", _describe_running(facts.canaries))
+        what = _describe_running(facts.canaries)
+        is_any_running = any(canary.state == "running" for canary in facts.canaries.values())
+        yield Finding("canaries", "ok", what, note=what if is_any_running else "")
 
 
 def _paused(listed: Mapping[str, Canary], now_ms: int) -> Iterator[Finding]:

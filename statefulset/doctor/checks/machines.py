@@ -187,7 +187,8 @@ def _check_sharing(facts: Facts, installed: Installed, voters: Sequence[Any], le
         return _check_only_voter(facts, installed, voters[0], are_local)
     if not (shared := shared_nodes(voters)):
         risk = "; their volumes are local, so deleting all of their nodes at once deletes all data" if are_local else ""
-        return Finding("spread", "ok", f"no two voters share a Kubernetes node{risk}")
+        what = f"no two voters share a Kubernetes node{risk}"
+        return _unavoidable_risk(what) if risk else Finding("spread", "ok", what)
     sharing = few([f"{' and '.join(names)} share Kubernetes node {machine}" for machine, names in shared.items()])
     names = max(shared.values(), key=len)
     free = installed.free_nodes
@@ -196,12 +197,12 @@ def _check_sharing(facts: Facts, installed: Installed, voters: Sequence[Any], le
     if len(names) == len(voters):
         cost += _DATA_COST[are_local]
     if free is None:
-        return Finding("spread", "ok", f"{sharing}, the only one of this cluster: {cost}")
+        return _unavoidable_risk(f"{sharing}, the only one of this cluster: {cost}")
     if isinstance(free, Unknown):
         return Finding("spread", "skipped", f"{sharing}: {cost}; whether another is free: {free.why}")
     if not free:
         if not holds_quorum:
-            return Finding("spread", "ok", f"{sharing}; no other is free")
+            return _unavoidable_risk(f"{sharing}; no other is free")
         remedy = (
             "add a Kubernetes node, and this check names the voter to move. An autoscaler adds none by itself: see "
             f"{DOCS}/clusters.md#autoscalers-and-spot-machines"
@@ -213,12 +214,17 @@ def _check_sharing(facts: Facts, installed: Installed, voters: Sequence[Any], le
     return Finding("spread", "warn", what, f"{_replace_command(facts, member_to_move)} moves one", sharing)
 
 
+def _unavoidable_risk(what: str) -> Finding:
+    """Return a finding that passes, because nothing can be done about it, and that the text still shows."""
+    return Finding("spread", "ok", what, note=what)
+
+
 def _check_only_voter(facts: Facts, installed: Installed, voter: Any, are_local: bool | None) -> Finding:
     """Warn about a store of one member, unless the cluster is a single machine outside a cloud."""
     subject = f"the only voter is on Kubernetes node {pod_status.machine(voter)}"
     what = f"{subject}: losing that node would cost the quorum{_DATA_COST[are_local]}"
     if installed.free_nodes is None:
-        return Finding("spread", "ok", what)
+        return _unavoidable_risk(what)
     scale = commands.kubectl(facts, "scale statefulset/safe --replicas=3")
     return Finding("spread", "warn", what, f"unless this store is for development, run {scale}", subject)
 

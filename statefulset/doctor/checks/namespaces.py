@@ -40,7 +40,9 @@ def namespaces(facts: Facts, installed: Installed) -> Iterator[Finding]:
         what = f"more namespaces do not exist, but have secrets or grants: {few(more)}"
         yield Finding("namespaces", "warn", what, "clean up those above, and run this command again")
     if not missing:
-        yield Finding("namespaces", "ok", f"no grant names a missing namespace{_notes(secrets, existing)}")
+        notes = _notes(secrets, existing)
+        what = f"no grant names a missing namespace{notes}"
+        yield Finding("namespaces", "ok", what, note=what if notes else "")
 
 
 def _left_behind(

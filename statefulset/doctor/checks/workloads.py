@@ -67,7 +67,9 @@ def sidecars(facts: Facts) -> Iterator[Finding]:
         *_check_failed_notifications(restartable),
         *_check_notification_targets(facts, restartable),
     ]
-    yield from findings or [Finding("sidecars", "ok", f"{len(present)} connected, up to date{_caveats(facts)}")]
+    caveats = _caveats(facts)
+    what = f"{len(present)} connected, up to date{caveats}"
+    yield from findings or [Finding("sidecars", "ok", what, note=what if caveats else "")]
     yield from old_sidecars.limits(restartable)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from node.model.answers import Verdict
+from statefulset.doctor.finding import Finding
 from statefulset.doctor.findings import examine, report
 
 from ....fakes.answers import made
@@ -78,6 +79,24 @@ def test_a_mistyped_request_for_injection_is_found(key):
 def test_a_live_workload_that_lacks_the_request_is_found():
     assert "no effect without" in problems(live=PLAIN.replace('inject: "true"', "secrets: db"))
     assert problems(live=PLAIN.replace("raftsafe.io", "linkerd.io")) == ""
+
+
+def test_checks_that_pass_are_only_named(monkeypatch):
+    monkeypatch.setenv("COLUMNS", "100")
+    lines = report(examine(facts()), "here").splitlines()
+    assert len(lines) < 10
+    assert "quorum," in " ".join(lines).split()
+    assert lines[-1] == "nothing to fix"
+
+
+def test_a_check_that_passes_keeps_its_note():
+    findings = [Finding("spread", "ok", "one node", note="one node"), Finding("dns", "ok", "works")]
+    assert report(findings, "here").splitlines()[3:] == ["ok  dns", "ok  spread: one node", "nothing to fix"]
+
+
+def test_a_check_with_a_failure_is_not_named_as_passed():
+    findings = [Finding("pods", "ok", "two run"), Finding("pods", "FAIL", "one crashes"), Finding("dns", "ok", "works")]
+    assert report(findings, "here").splitlines()[3:] == ["ok    dns", "FAIL  pods: one crashes"]
 
 
 def test_failures_are_printed_last():

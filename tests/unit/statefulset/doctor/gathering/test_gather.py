@@ -165,7 +165,7 @@ def test_store_is_examined_without_a_cluster(server: Any, make_safe: Any, nowher
     assert done.code == 0, done.error + done.text
     first, *lines = done.text.splitlines()
     assert first.startswith(("ok", "skipped", "warn")) and server.url in done.text
-    assert any(line.split()[:2] == ["ok", "quorum:"] for line in lines)
+    assert any(line.startswith("ok ") and "quorum" in line for line in lines)
     assert any(line.startswith("skipped  machines, install,") for line in lines) and "kubeconfig" in done.text
     done = make_safe(nowhere)("doctor")
     assert done.code == 3 and "no node responds" in done.error
