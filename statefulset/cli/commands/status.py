@@ -178,7 +178,7 @@ def _describe_level(nodes: Mapping[str, Status]) -> str:
     level = node.level
     newest = node.newest_level
     if level >= newest:
-        return f"level {level}"
+        return f"level {level} of the storage format, which is the newest"
     return f"level {level}, not yet {newest}: " + ("; ".join(node.level_waits_for) or "it is being raised")
 
 

@@ -43,7 +43,7 @@ def rings(cluster: DevCluster) -> dict[str, Any]:
 
 
 def test_it_waits_for_all_nodes_to_know_how(cluster: DevCluster) -> None:
-    assert poll(lambda: cluster.safe("status").out.rstrip().endswith(f"\nlevel {NEWEST}"))
+    assert poll(lambda: f"\nlevel {NEWEST} of the storage format" in cluster.safe("status").out)
     text = cluster.safe("keys", "status").out
     assert [line.split()[0] for line in text.splitlines()[1:]] == list(KINDS)
     assert (cluster.folders.identity / "root.key").read_bytes().hex() not in text

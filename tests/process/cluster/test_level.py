@@ -28,7 +28,7 @@ def put(cluster: DevCluster, name: str) -> None:
 
 
 def test_a_new_store_begins_at_the_newest_level_and_stays(cluster: DevCluster) -> None:
-    assert cluster.safe("status").out.rstrip().endswith(f"\nlevel {NEWEST}")
+    assert f"\nlevel {NEWEST} of the storage format" in cluster.safe("status").out
     put(cluster, "before")
     put(cluster, "after")
     for name in cluster.names:
@@ -37,7 +37,7 @@ def test_a_new_store_begins_at_the_newest_level_and_stays(cluster: DevCluster) -
     cluster.kill_all()
     cluster.restart(*cluster.names)
     cluster.wait_ready(cluster.names)
-    assert cluster.safe("status").out.rstrip().endswith(f"\nlevel {NEWEST}")
+    assert f"\nlevel {NEWEST} of the storage format" in cluster.safe("status").out
     for secret in ("before", "after"):
         assert cluster.safe("get", f"demo/{secret}", "--reveal").out == secret
 

@@ -38,7 +38,7 @@ def test_status_says_what_holds_the_level_back_until_it_has_risen(safe, server):
     assert safe("status").text.splitlines()[-1] == f"level 1, not yet {NEWEST}: safe-1 is not connected"
     origin = {"rid": b"raise the level.", "t": 1, "actor": "node safe-0"}
     server.node.store.apply(99, encode(commands.RaiseLevel(level=NEWEST, release=RELEASES[NEWEST], **origin)))
-    assert safe("status").text.splitlines()[-1] == f"level {NEWEST}"
+    assert safe("status").text.splitlines()[-1] == f"level {NEWEST} of the storage format, which is the newest"
 
 
 def test_status_and_doctor_fit_80_columns(server, make_safe, nowhere):
@@ -71,4 +71,7 @@ def test_a_node_that_has_applied_nothing_does_not_know_the_level(safe, server, m
     origin = {"rid": b"raise the level.", "t": 1, "actor": "node safe-0"}
     other.node.store.apply(99, encode(commands.RaiseLevel(level=NEWEST, release=RELEASES[NEWEST], **origin)))
     object.__setattr__(other.node.settings, "name", "safe-1")
-    assert make_safe(server.url, other.url)("status").text.splitlines()[-1] == f"level {NEWEST}"
+    assert (
+        make_safe(server.url, other.url)("status").text.splitlines()[-1]
+        == f"level {NEWEST} of the storage format, which is the newest"
+    )
