@@ -47,9 +47,11 @@ def until_stopped(options: Options, demo: bool = False) -> int:
         cluster.start()
         safe = programs.invocation(sys.argv[0])
         expected = discovery.dev_folder({}, os.getuid())
+        # The instructions stand last in a log, where the user looks. A terminal gets a live display below them.
+        first = _print_store_nodes(cluster) if demo and not sys.stdout.isatty() else None
         output.say(_demo.how_to(cluster, expected, sys.argv[0]) if demo else how_to(cluster, expected, safe))
         sys.stdout.flush()
-        _show(cluster, events, safe)
+        _show(cluster, events, safe, first)
     except signals.Stopped as stopped:
         # From here on, another Ctrl-C must not change the exit code.
         signals.leave()
@@ -102,13 +104,25 @@ def how_to(cluster: DevCluster, expected: Path, safe: str) -> str:
     return "\n".join(lines)
 
 
-def _show(cluster: DevCluster, events: EventPrinter, safe: str) -> None:
-    """Show a live display on a terminal, or else print a line for each change, until signals.Stopped is raised."""
+def _print_store_nodes(cluster: DevCluster) -> Snapshot:
+    """Print the process of each store node, which the tutorial asks to kill. Return the state of the cluster."""
+    from statefulset.dev import view
+
+    snapshot = view.observe(cluster)
+    for name in cluster.names:
+        output.say(f"{name}: {snapshot.processes[name]}")
+    return snapshot
+
+
+def _show(cluster: DevCluster, events: EventPrinter, safe: str, before: Snapshot | None = None) -> None:
+    """Show a live display on a terminal, or else print a line for each change, until signals.Stopped is raised.
+
+    The first lines describe the whole cluster, unless its state `before` is given.
+    """
     from statefulset.dev import view
 
     if not sys.stdout.isatty():
         events.sink = _print_line
-        before = None
         for after in _snapshots(cluster):
             for line in view.changes(before, after):
                 events(line)

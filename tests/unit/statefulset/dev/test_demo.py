@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import http.client
+import signal
 import subprocess
 import threading
 from pathlib import Path
@@ -12,7 +13,11 @@ from types import SimpleNamespace
 import pytest
 
 from sidecar.wire.names import MAX_SECRET_BYTES
-from statefulset.dev import _demo, _sample_app, _sample_provider
+from statefulset import signals
+from statefulset.dev import _demo, _sample_app, _sample_provider, run, view
+from statefulset.dev.harness import Options
+
+from .test_view import SNAPSHOT
 
 pytestmark = pytest.mark.extended
 
@@ -76,3 +81,18 @@ def test_the_printed_variables_can_be_pasted_whatever_the_paths(tmp_path: Path) 
     assert shown.splitlines() == [str(safe), str(folder), str(folder.parent)]
     assert "  safe rollout status demo/payments --wait" in lines
     assert "SAFE_DEV_MEMORY" not in _demo.how_to(cluster, folder, str(safe))
+
+
+def test_the_instructions_are_the_last_lines_of_a_log(monkeypatch, capsys):
+    def snapshots(cluster):
+        yield SNAPSHOT
+        raise signals.Stopped(signal.SIGINT)
+
+    cluster = SimpleNamespace(names=["safe-0"], start=lambda: None, stop=list)
+    monkeypatch.setattr(_demo, "DemoCluster", lambda options, events: cluster)
+    monkeypatch.setattr(_demo, "how_to", lambda *_: "the instructions")
+    monkeypatch.setattr(view, "observe", lambda cluster: SNAPSHOT)
+    monkeypatch.setattr(run, "_snapshots", snapshots)
+    monkeypatch.setattr(signals, "leave", lambda: None)
+    assert run.until_stopped(Options(), demo=True) == 0
+    assert capsys.readouterr().out.splitlines() == ["safe-0: process 1", "the instructions"]
