@@ -7,7 +7,9 @@ each version, and `may_go` that no pod can still need an older one.
 
 from __future__ import annotations
 
+import sys
 import time
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -19,7 +21,7 @@ from node.model.answers_changes import Written
 from node.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX
 from node.model.field_changes import Reading
 from statefulset import output
-from statefulset.cli import _history_columns, answers, effects, options, parsing, printing
+from statefulset.cli import _history_columns, _prose, answers, effects, options, parsing, printing
 from statefulset.cli.advice import cluster_notes
 from statefulset.client.decoding import to_json
 from statefulset.client.errors import REFUSED, ClientError
@@ -30,12 +32,14 @@ if TYPE_CHECKING:
 
 MAX_NAMES_SHOWN = 5
 """The number of pods or reasons that are named for a version. --json has all of them."""
+_POD_NAMES_WIDTH: Final = 55
+"""What the other columns of --pods leave of a line of 100 characters."""
 OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
 
 
 @parsing.command()
 @options.secret_argument
-@click.option("--pods", is_flag=True, help="Also show which pods use each version.")
+@click.option("--pods", is_flag=True, help="Show which pods use each version, instead of its author and fields.")
 @options.local_option
 @printing.headers_option
 @options.json_and_timeout
@@ -68,28 +72,41 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
             data = data | {"versions": [_with_pods(entry, usage) for entry in versions], "older": older}
         output.say_json(data)
     else:
-        rows = [
-            (
-                str(version.version),
-                output.when(version.created_ms),
-                _history_columns.describe_author(version),
-                _history_columns.describe_changes(version),
-                _history_columns.describe_fields(version),
-                _describe_state(position, version, answer.data, newest_state),
-                *([] if usage is None else [_describe_pods(usage, version.version)]),
-            )
-            for position, version in enumerate(versions)
-        ]
-        head = ("VERSION", "SINCE", "AUTHOR", "CHANGES", "FIELDS", "STATE", *([] if usage is None else ["PODS"]))
-        printing.table(head, rows)
-        if usage is not None:
-            printing.caption(_describe_older_versions(usage))
+        states = [_describe_state(place, version, answer.data, newest_state) for place, version in enumerate(versions)]
+        if usage is None:
+            _print_changes(versions, states)
+        else:
+            _print_pods(versions, states, usage)
         if not_ready_nodes:
             printing.caption(
                 f"Kubernetes node {output.few(not_ready_nodes, MAX_NAMES_SHOWN)} is NotReady: "
                 "a pod force-deleted there may still run"
             )
     answers.note_stale(answer.stale)
+
+
+def _print_changes(versions: Sequence[Version], states: Sequence[str]) -> None:
+    rows = [
+        (
+            str(version.version),
+            output.when(version.created_ms),
+            _history_columns.describe_author(version),
+            _history_columns.describe_changes(version),
+            _history_columns.describe_fields(version),
+            state,
+        )
+        for version, state in zip(versions, states, strict=True)
+    ]
+    printing.table(("VERSION", "SINCE", "AUTHOR", "CHANGES", "FIELDS", "STATE"), rows)
+
+
+def _print_pods(versions: Sequence[Version], states: Sequence[str], usage: VersionUsage) -> None:
+    rows = [
+        (str(version.version), output.when(version.created_ms), state, _describe_pods(usage, version.version))
+        for version, state in zip(versions, states, strict=True)
+    ]
+    printing.table(("VERSION", "SINCE", "STATE", "PODS"), rows)
+    printing.caption(_prose.fitted(_describe_older_versions(usage), sys.stdout))
 
 
 def _with_pods(version: Version, usage: VersionUsage) -> dict[str, Any]:
@@ -165,12 +182,21 @@ def _describe_pods(usage: VersionUsage, version: int) -> str:
     The `perhaps` pods started with an older version. They use this one if a container has restarted since, which their
     sidecar cannot detect.
     """
-    from statefulset.client.merge import few_pods
-
     pods = usage.pods.get(version, [])
     perhaps = usage.perhaps.get(version, [])
-    text = f"{len(pods)}: {few_pods(pods, MAX_NAMES_SHOWN)}" if pods else "0"
-    return f"{text}; after a container restart also {few_pods(perhaps, MAX_NAMES_SHOWN)}" if perhaps else text
+    text = f"{len(pods)}: {_name_pods(pods)}" if pods else "0"
+    return f"{text}; after a container restart also {_name_pods(perhaps)}" if perhaps else text
+
+
+def _name_pods(pods: Sequence[str]) -> str:
+    """Name as many pods as fit in the column, but at least one, and count the rest."""
+    from statefulset.client.merge import few_pods
+
+    for count in range(MAX_NAMES_SHOWN, 1, -1):
+        text = few_pods(pods, count)
+        if len(text) <= _POD_NAMES_WIDTH:
+            return text
+    return few_pods(pods, 1)
 
 
 def _describe_older_versions(usage: VersionUsage) -> str:
@@ -181,14 +207,14 @@ def _describe_older_versions(usage: VersionUsage) -> str:
     """
     if usage.may_go and usage.since_ms is None:
         return "no pod has it"
-    grounds = f", and their applications {' or '.join(sorted(usage.grounds))}" if usage.grounds else ""
+    grounds = f"; their applications {' or '.join(sorted(usage.grounds))}" if usage.grounds else ""
     if usage.may_go:
-        evidence = f"all pods have version {usage.newest}, since {output.when(usage.since_ms)} at the latest{grounds}"
+        evidence = f"all pods have version {usage.newest} since {output.when(usage.since_ms)}{grounds}"
         return "\n".join([evidence, *_advise_on_revoking(usage)])
     lines = [f"an older value is still needed: {output.few(usage.needed, MAX_NAMES_SHOWN)}"] if usage.needed else []
     if usage.with_undone:
         pods = output.few(usage.with_undone, MAX_NAMES_SHOWN)
-        lines.append(f"an undone value is still loaded: {pods}; run this again once those pods are updated or replaced")
+        lines.append(f"an undone value is still loaded: {pods}")
     lines += [f"not known: {output.few(usage.unknown, MAX_NAMES_SHOWN)}"] if usage.unknown else []
     if not lines and usage.since_ms is not None:
         lines = [f"all pods on Ready Kubernetes nodes have version {usage.newest}{grounds}"]
@@ -196,6 +222,8 @@ def _describe_older_versions(usage: VersionUsage) -> str:
     if usage.stranded:
         taint = f"kubectl taint node {' '.join(sorted(usage.stranded))} {OUT_OF_SERVICE_TAINT}"
         lines.append(f"once you know that it is powered off, `{taint}` removes its pods")
+    else:
+        lines.append("revoke nothing yet, and run this command again once that has changed")
     return "\n".join(lines)
 
 

@@ -102,3 +102,13 @@ def test_an_undone_value_is_not_needed_but_its_pod_delays_the_verdict(safe, kube
     older = json.loads(safe("history", NAME, "--pods", "--json").text)["older"]
     assert not older["may_go"]
     assert older["needed"] == []
+    assert text.splitlines()[-1].startswith("revoke nothing yet")
+
+
+def test_pods_fit_100_columns(safe, kubernetes):
+    for _ in range(5):
+        kubernetes.add("web-55546bffb9-qkw", "signal", verify=True)
+    head, row, *verdict = safe("history", NAME, "--pods").text.splitlines()
+    assert head.split() == ["VERSION", "SINCE", "STATE", "PODS"]
+    assert row.endswith("5: payments/web-55546bffb9-qkw-0 and 4 more")
+    assert max(map(len, [row, *verdict])) <= 100

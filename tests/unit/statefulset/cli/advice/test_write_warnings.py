@@ -64,7 +64,7 @@ def test_only_the_unread_field_of_a_write_is_named(safe, keyed):
 def test_history_keeps_the_key_after_a_change_of_an_unread_field(safe, keyed):
     patch(safe, "NOTE=next")
     keyed("db:API_KEY", version=3)
-    advice = safe("history", NAME, "--pods").text.splitlines()[-1]
+    advice = safe("history", NAME, "--pods").text.splitlines()[-2]
     assert advice.startswith("an older value is still needed: pods still use the value that API_KEY had")
 
 
@@ -121,7 +121,7 @@ def test_dry_run_warns_like_the_real_one(safe, keyed, tmp_path):
 def test_history_keeps_the_values_that_a_change_left_in_use(safe, keyed, fields, may_go, expected):
     patch(safe, fields)
     keyed("db:*", version=3)
-    advice = safe("history", NAME, "--pods").text.splitlines()[-1]
+    advice = safe("history", NAME, "--pods").text.splitlines()[-1 if may_go else -2]
     assert expected in advice and ("you can revoke" in advice) is may_go
     assert json.loads(safe("history", NAME, "--pods", "--json").text)["older"]["may_go"] is may_go
 

@@ -150,7 +150,7 @@ def test_version_still_in_use_is_shown_and_not_waited_for(safe, stored):
     result = safe("rollout", "status", "payments/db")
     assert result.code == 0 and "started with version 1, and may use it" in result.text
     assert "started with: payments/db@1" in safe("sidecars").text
-    *_, newest, oldest, verdict = safe("history", "payments/db", "--pods").text.splitlines()
+    *_, newest, oldest, verdict, _ = safe("history", "payments/db", "--pods").text.splitlines()
     assert newest.endswith(" 0; after a container restart also payments/api-0")
     assert oldest.endswith("1: payments/api-0") and "still needed" in verdict
 

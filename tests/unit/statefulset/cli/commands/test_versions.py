@@ -213,14 +213,14 @@ def test_history_names_pods_with_an_older_version(safe, server):
     assert safe("history", "a/b").text == plain, "nobody is asked unless told to"
     lines = safe("history", "a/b", "--pods").text.splitlines()
     assert [line.split()[-3:] for line in lines[:3]] == [
-        ["FIELDS", "STATE", "PODS"],
+        ["SINCE", "STATE", "PODS"],
         ["current", "1:", "payments/api-0"],
         ["kept", "1:", "payments/api-1"],
     ]
-    assert lines[3:] == ["an older value is still needed: payments/api-1 has version 1"]
+    assert lines[3] == "an older value is still needed: payments/api-1 has version 1"
     sidecars.all.pop()
     lines = safe("history", "a/b", "--pods").text.splitlines()
-    assert lines[2].endswith("kept     0") and "all pods have version 2, since 2023-11-14T22:13:20Z at" in lines[3]
+    assert lines[2].endswith("kept     0") and "all pods have version 2 since 2023-11-14T22:13:20Z" in lines[3]
     data = json.loads(safe("history", "a/b", "--pods", "--json").text)
     assert [one["pods"] for one in data["versions"]] == [["payments/api-0"], []]
     assert data["older"].pop("unproved") == ["not proved: Pod payments/api-0 (nothing checks it after its reload)"]
