@@ -19,7 +19,7 @@ from node.model.answers import HIDDEN
 from node.model.answers_consumers import Consumer, Consumers
 from sidecar.wire import reasons
 from statefulset import installation, output
-from statefulset.cli import answers
+from statefulset.cli import _prose, answers
 from statefulset.cli.advice import canary_advice
 from statefulset.cli.advice.canary_advice import Advice, ClusterView, PodDetails
 from statefulset.client import canaries
@@ -68,17 +68,21 @@ def note_put(
 ) -> None:
     """Warn of the ways in which a wrong value could pass the canary of a secret, after saying how that proceeds.
 
+    The last line has the next command.
     The secret's `consumers` are listed unless the caller has them. `version` is the one that was written.
     """
     now = time.monotonic()
     notes = _fetch_notes(client, name, now + TIMEOUT_SECONDS, consumers, now + _first_step.WAIT_SECONDS)
-    if with_plan and notes.is_paused:
-        guard = f" --if-version {version}" if version else ""
-        output.note(f"{notes.plan}; next: safe rollout resume {name} --check COMMAND{guard}")
-    elif with_plan and notes.plan:
-        output.note(f"{notes.plan}; follow it: safe rollout status {name} --wait")
+    shows_plan = with_plan and bool(notes.plan)
+    if shows_plan:
+        _prose.note(notes.plan)
     for warning in notes.warnings:
-        output.note(warning)
+        _prose.note(warning)
+    if shows_plan and notes.is_paused:
+        guard = f" --if-version {version}" if version else ""
+        output.note(f"next: safe rollout resume {name} --check COMMAND{guard}")
+    elif shows_plan:
+        output.note(f"follow it: safe rollout status {name} --wait")
 
 
 def note_applied(client: Client, names: Sequence[str], consumers: Mapping[str, Consumers | None] | None = None) -> None:

@@ -17,7 +17,7 @@ import contextlib
 import dataclasses
 import math
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 import click
@@ -27,7 +27,7 @@ from node.model import requests, routes, shell
 from node.model.answers import Canary
 from sidecar.wire import reasons
 from statefulset import output, signals
-from statefulset.cli import answers, effects, options, parsing, spellings
+from statefulset.cli import _prose, answers, effects, options, parsing, spellings
 from statefulset.cli.advice import cluster_notes
 from statefulset.cli.rollouts import _status
 from statefulset.cli.rollouts.patience import DELIVERY_SECONDS, Patience
@@ -40,6 +40,8 @@ if TYPE_CHECKING:
     from statefulset.client.connection import Connection
     from statefulset.client.http import Client
     from statefulset.client.merge import Rollout
+    from statefulset.rollouts.crashes import Failure
+    from statefulset.rollouts.hung_pods import HungPods
 
 POLL_INTERVAL_SECONDS = 0.5
 """The time between polls."""
@@ -255,7 +257,7 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
          it waits for its applier or for a restart, its canary is paused,
          the pods could not all be listed, or your credential has expired.
     """
-    from statefulset.cli.rollouts import _declared
+    from statefulset.cli.rollouts import _declared, _undo
     from statefulset.cli.rollouts._canary_story import CanaryStory
     from statefulset.rollouts import gather_crashes
 
@@ -281,23 +283,31 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     if as_json:
         output.say_json(progress.as_json())
     else:
-        _status.print_rollout(progress)
-        _hint_at_pending_pod(progress)
-        _status.note_what_is_awaited(progress)
+        shown = _undo.without_failed_pod(progress) if wait else progress
+        _status.print_rollout(shown, has_outcome=wait)
+        _hint_at_pending_pod(shown)
+        _status.note_what_is_awaited(shown)
         _note_what_is_unknown(progress, client.connection)
     if progress.unlisted:
         output.note(f"warning: running pods that are not connected may be missing: {progress.unlisted}")
         output.note("hint: with the permission to list the pods that are granted it, `safe` lists them itself")
     _status.warn_of_failing_applier(progress)
     _status.hint_at_holding_applier(progress)
-    for failure in failures:
-        output.note(f"warning: {failure.describe()}")
-        output.note(f"hint: {failure.remedy()}")
+    _warn_of_failures(progress, failures)
     if (wait or progress.is_paused) and not as_json:
         outcome = story.outcome(progress)
         if outcome:
-            output.say(outcome)
+            output.advise(outcome)  # never wrapped, because scripts read the first word of the last line
     _exit_unless_complete(ctx, name, progress)
+
+
+def _warn_of_failures(progress: Rollout, failures: Sequence[Failure | HungPods]) -> None:
+    """Warn of the pods that crash or hang, or else of failing checks, so that only one remedy is named."""
+    for failure in failures:
+        _prose.note(f"warning: {failure.describe()}")
+        _prose.note(f"hint: {failure.remedy()}")
+    if not failures:
+        _status.warn_of_failing_checks(progress)
 
 
 def _exit_unless_complete(ctx: click.Context, name: str, progress: Rollout) -> None:

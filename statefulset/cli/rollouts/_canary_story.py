@@ -17,6 +17,7 @@ from typing import Final
 from node.model.answers import HIDDEN, Canary, CanaryWorkload, FirstPod, Standing
 from node.model.evidence import MIN_WAVE_SECONDS, SLOW_PROBES, proof_of, reported_facts
 from statefulset import output
+from statefulset.cli.rollouts._held_pods import USUAL_HOLD_SECONDS, HeldPods
 from statefulset.client import canaries
 from statefulset.client.merge import Rollout, few_pods, full_name
 
@@ -24,6 +25,8 @@ MAX_NAMES_SHOWN: Final = 3
 MAX_PAUSED_PODS_SHOWN: Final = 10
 SILENCE_SECONDS: Final = 45.0
 """How long after the announced time the user learns what the canary is waiting for. A pod may take 30 s to stop."""
+_QUICK_CHOICE_SECONDS: Final = 3.0
+"""The leader usually chooses a first pod within this time, and that needs no line."""
 _OBSERVED: Final = ("observed", SLOW_PROBES)
 _GENERATED_PREFIX_CHARACTERS: Final = 58
 """Kubernetes cuts the prefix of a generated name to this length."""
@@ -63,6 +66,8 @@ class CanaryStory:
         self._earlier: set[str] = set()
         """The pods of the waves that have ended."""
         self._has_slow_probes = False
+        self._held_pods = HeldPods()
+        self._first_seen = 0.0
         self._quiet_until = 0.0
 
     def follow(self, rollout: Rollout) -> None:
@@ -86,15 +91,18 @@ class CanaryStory:
             self._stages = {}
             self._earlier = set()
             self._has_slow_probes = False
+            self._held_pods = HeldPods()
+            self._first_seen = now
         self._has_slow_probes |= any(workload.reason == SLOW_PROBES for workload in rollout.waiting)
         lines = [_Line("start", f"following the canary of {rollout.name} version {rollout.version}")]
+        is_overdue = now - self._first_seen >= _QUICK_CHOICE_SECONDS
         if stages := self._present_stages(rollout, rollout.canary):
             lines += self._conclude(rollout, [stage for key, stage in self._stages.items() if key not in stages])
             lines += (line for stage in stages.values() for line in stage.lines)
             self._stages = stages
-        elif not self._stages and _is_choosing_first_pod(rollout, rollout.canary):
+        elif is_overdue and not self._stages and _is_choosing_first_pod(rollout, rollout.canary):
             lines.append(_Line("choosing", "waiting for a pod that can go first, which usually takes up to 20 s"))
-        lines += _held_pods(rollout)
+        lines += (_Line(text, text, USUAL_HOLD_SECONDS) for text in self._held_pods.news(rollout, now))
         lines += _shortcut(rollout)
         lines += (_Line(text, text) for text in _describe_holdups(rollout))
         news = [line for line in lines if line.event not in self._told]
@@ -189,9 +197,10 @@ def describe_shortcut(rollout: Rollout) -> str:
     is_disputed = any(pod.well is False and (pod.in_canary or pod.started_on_trial) for pod in pods)
     if not passed or is_disputed:
         return ""
+    promote = f"safe rollout promote {rollout.name} --if-version {rollout.version}"
     return (
-        f"{passed[0]} has passed its check with version {rollout.version}; only if the previous value has stopped "
-        f"working, skip the rest of the canary: safe rollout promote {rollout.name} --if-version {rollout.version}"
+        f"{passed[0]} has passed its check with version {rollout.version}\n"
+        f"to skip the rest if the old value is revoked: {promote}"
     )
 
 
@@ -199,14 +208,6 @@ def _shortcut(rollout: Rollout) -> Iterator[_Line]:
     text = describe_shortcut(rollout)
     if text:
         yield _Line("shortcut", text)
-
-
-def _held_pods(rollout: Rollout) -> Iterator[_Line]:
-    """Name a held pod for each answer of `verify`. In a restart, every new pod is held for a moment."""
-    held = (pod for pod in rollout.counted if pod.connected and pod.held_version == rollout.version)
-    for answer, pod in {pod.held: pod for pod in held}.items():
-        subject = _name_pods([full_name(pod)], "is", "are")
-        yield _Line(("held", answer), f"{subject} held, and not Ready until verify passes: {answer}")
 
 
 def _describe_holdups(rollout: Rollout) -> list[str]:
@@ -251,6 +252,7 @@ def _first_pod(rollout: Rollout, canary: Canary, first: FirstPod) -> _Stage:
     awaited = next((each for each in rollout.waiting if each.workload == workload), None)
     pods = [pod for pod in _pods_of(workload, rollout) if pod.started_on_trial]
     newest = max(pods, key=lambda pod: pod.since_ms, default=None)
+    is_starting = awaited is not None and awaited.reason in ("pending", "starting")
     if first.restart:
         text = f"{stage.label}: restarting {_name_workloads([workload])}, so that one new pod tries it"
         stage.lines.append(_Line(("restart", workload, first.restart), text))
@@ -262,7 +264,7 @@ def _first_pod(rollout: Rollout, canary: Canary, first: FirstPod) -> _Stage:
         subject = full_name(newest) if newest else f"a pod of {_name_workloads([workload])}"
         text = f"{stage.label}: {subject} is Ready, and must stay healthy for {_about(awaited.seconds)}"
         stage.lines.append(_Line(("observed", subject), text, awaited.seconds))
-    elif newest and awaited and awaited.reason in ("pending", "starting") and newest.since_ms >= canary.since_ms:
+    elif newest and is_starting and newest.since_ms >= canary.since_ms and not newest.holds:  # a held pod has its line
         stage.lines.append(_Line(("starting", full_name(newest)), f"{stage.label}: {full_name(newest)} is starting"))
     return stage
 
@@ -309,7 +311,10 @@ def _describe_pass(version: int, rollout: Rollout) -> str:
     rest = "" if rollout.complete else "; its rollout is not complete"
     if rollout.skipped or rollout.unproved:
         return f"passed in part: pods stayed healthy with version {version}, with the exceptions above{rest}"
-    return f"passed: the pods stayed healthy with version {version}, which is all that a canary can see{rest}"
+    if rest or version != rollout.version:
+        return f"passed: pods stayed healthy with version {version}{rest}"
+    # The line above has the version. Health is all that a canary can see, and that command says what else to check.
+    return f"passed: pods stayed healthy. Before you revoke the old value: safe history {rollout.name} --pods"
 
 
 def _name_pods(names: Sequence[str], singular: str, plural: str) -> str:

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import dataclasses
 from typing import TYPE_CHECKING
 
+from node.model.answers import Standing
 from node.model.answers_consumers import Consumers
 from statefulset import output
-from statefulset.cli.rollouts import _table
+from statefulset.cli import _prose
+from statefulset.cli.rollouts import _table, _undo
 from statefulset.cli.rollouts._canary_story import describe_shortcut
-from statefulset.cli.rollouts._summary import applier_cause, on_undone_version, summarize
+from statefulset.cli.rollouts._summary import applier_cause, name_restarting, on_undone_version, summarize
 from statefulset.client import appliers, canaries
+from statefulset.client.merge import few_pods, key
 
 if TYPE_CHECKING:
     from statefulset.cli.rollouts._canary_story import CanaryStory
@@ -20,14 +24,30 @@ MAX_NAMES_SHOWN = 5
 
 def print_progress(progress: Rollout, story: CanaryStory | None, last_state: str, now: float) -> str:
     """Print what has changed since the last poll, and return the present state in words. `now` is monotonic."""
+    progress = _without_silent_pods(progress)
     summary = summarize(progress)
-    state = "\n".join([summary, *_describe_blocking(progress)])
+    blocking = _describe_blocking(progress)
+    state = "\n".join([_describe_restart(progress) or summary, *blocking])
     if story is not None and progress.tried and not progress.awaits_applier:
         for line in story.tell(progress, summary, now):
-            output.note(line)
+            _prose.note(line)
     elif state != last_state:
-        output.note(state)
+        _prose.note(state)
     return state
+
+
+def _without_silent_pods(progress: Rollout) -> Rollout:
+    """Most of them are pods that a restart has removed. Only the last poll is compared with those in Kubernetes."""
+    silent = {key(pod) for pod in progress.silent}
+    return dataclasses.replace(progress, pods=[pod for pod in progress.pods if key(pod) not in silent])
+
+
+def _describe_restart(progress: Rollout) -> str:
+    """Describe a rollout that waits for a restart, or return "". Its numbers of pods would change with each poll."""
+    has_other_wait = progress.tried or progress.awaits_applier or progress.locked_out
+    if has_other_wait or not progress.restarting or not progress.restarting_workloads:
+        return ""
+    return f"{progress.name} version {progress.version}: waiting for the restart of {name_restarting(progress)}"
 
 
 def _describe_blocking(progress: Rollout) -> list[str]:
@@ -35,16 +55,19 @@ def _describe_blocking(progress: Rollout) -> list[str]:
     return [] if on_undone_version(progress) else canaries.describe_blocking(progress.blocking_pods)
 
 
-def print_rollout(progress: Rollout) -> None:
-    """Print the summary, and a table of the pods that need attention."""
+def print_rollout(progress: Rollout, *, has_outcome: bool = False) -> None:
+    """Print the summary, and a table of the pods that need attention. `has_outcome` if the outcome's line follows."""
+    rows = _table.rows(progress)
     if progress.undone and progress.canary:
-        output.say(canaries.describe_canary(progress.canary))
-    output.say(summarize(progress))
+        _prose.say("\n".join(_undo.describe_cause(progress.canary)))
+    is_back_as_before = _undo.blames_held_pod(progress) and progress.complete and not rows
+    if not (has_outcome and is_back_as_before):
+        _prose.say(summarize(progress))
     _print_untried(progress)
     summarized = on_undone_version(progress)
     if outdated := [pod for pod in progress.outdated if pod not in summarized]:
         output.say(f"pods that use it only after a restart: {len(outdated)}")
-    if rows := _table.rows(progress):
+    if rows:
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
 
 
@@ -58,11 +81,10 @@ def _print_untried(progress: Rollout) -> None:
             skipped if progress.unused or progress.awaits_applier else canaries.describe_untried(progress.version)
         )
     for line in (*canaries.describe_skipped(progress.skipped), *progress.unproved):
-        output.say(line)
+        _prose.say(line)
 
 
 def note_what_is_awaited(progress: Rollout) -> None:
-    from statefulset.client.merge import few_pods
     from statefulset.rollouts import _present_value
 
     if any(workload.reason == "cut_off" for workload in progress.waiting):
@@ -84,7 +106,24 @@ def note_what_is_awaited(progress: Rollout) -> None:
     if progress.canary is not None:
         # Without the consumers, each pod counts as a workload, and the table has listed them all.
         for sentence in _present_value.describe_failing_checks(progress, Consumers())[:1]:
-            output.note(f"warning: {sentence}")
+            _prose.note(f"warning: {sentence}")
+
+
+def warn_of_failing_checks(progress: Rollout) -> None:
+    """Say so if the newest version passes `verify` in no pod. Outside a canary, nothing undoes such a version."""
+    if progress.canary is not None or progress.awaits_applier or progress.version == 1:
+        return
+    checked = [pod for pod in progress.counted if _checks_version(pod, progress.version)]
+    if not checked or any(pod.well is not False for pod in checked):
+        return
+    output.note(f"warning: every pod that checks version {progress.version} fails its check, and nothing undoes that")
+    output.note(f"hint: if the previous value works, go back to it: safe rollback {progress.name}")
+
+
+def _checks_version(pod: Standing, version: int) -> bool:
+    used_version = pod.in_use if pod.pinned else pod.version
+    has_other_problem = bool(pod.reason) or pod.notification_failed
+    return pod.connected and pod.verifies and used_version == version and not (pod.outside_canary or has_other_problem)
 
 
 def warn_of_failing_applier(progress: Rollout) -> None:

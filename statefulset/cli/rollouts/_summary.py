@@ -27,7 +27,9 @@ def summarize(progress: Rollout) -> str:
     if progress.locked_out:
         waiting += f"; waiting for the restart of {output.counted(len(progress.locked_out), 'pod')} with an ended login"
     elif progress.restarting and not on_undone_version(progress):
-        waiting += f"; waiting for the restart of {output.counted(len(progress.restarting), 'pod')}{_whose(progress)}"
+        waiting += f"; waiting for the restart of {output.counted(len(progress.restarting), 'pod')}"
+        if progress.restarting_workloads:
+            waiting += f" of {name_restarting(progress)}"
     if progress.unstarted and not progress.tried:
         waiting += f"; waiting for the start of {output.few(progress.unstarted, MAX_NAMES_SHOWN)}"
     return _summarize_pods(progress) + waiting
@@ -40,14 +42,14 @@ def _awaited(progress: Rollout) -> list[CanaryWorkload]:
     return [each for each in progress.waiting if each.reason not in ("observed", SLOW_PROBES)]
 
 
-def _whose(progress: Rollout) -> str:
+def name_restarting(progress: Rollout) -> str:
     """Name the workloads whose restart is awaited, and which of them were unhealthy before the canary."""
     unhealthy = {each.workload for each in progress.skipped if each.reason == "unhealthy"}
     names = [
         canaries.name_workload(name) + (f", which {WORKLOAD_STATES['unhealthy']}" if name in unhealthy else "")
         for name in sorted(progress.restarting_workloads, key=lambda name: name not in unhealthy)
     ]
-    return f" of {output.few(list(dict.fromkeys(names)), MAX_NAMES_SHOWN)}" if names else ""
+    return output.few(list(dict.fromkeys(names)), MAX_NAMES_SHOWN)
 
 
 def applier_cause(progress: Rollout) -> str:
@@ -91,8 +93,13 @@ def _describe_disuse(progress: Rollout) -> str:
 
 def on_undone_version(progress: Rollout) -> list[Standing]:
     """Return the pods whose application started with the version that was undone, whatever their files have now."""
-    undone = progress.canary.version if progress.canary and progress.undone else None
-    return [pod for pod in progress.counted if pod.pinned and undone and pod.in_use == undone]
+    return [pod for pod in progress.counted if is_on_undone_version(pod, progress)]
+
+
+def is_on_undone_version(pod: Standing, progress: Rollout) -> bool:
+    if progress.canary is None or not progress.undone:
+        return False
+    return pod.pinned and pod.in_use == progress.canary.version
 
 
 def _describe_stage(canary: Canary, pods: list[Standing]) -> str:

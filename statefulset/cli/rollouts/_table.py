@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from node.model.answers import HIDDEN, Standing
 from sidecar.wire import reasons
 from statefulset import output
+from statefulset.cli.rollouts._summary import is_on_undone_version
 from statefulset.client import canaries
 
 if TYPE_CHECKING:
@@ -27,6 +28,11 @@ def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
     """
     why = reasons.ROLLOUT.get(pod.reason, pod.reason) or _describe_canary_health(pod)
     started = _describe_startup_version(pod, progress.tried)
+    version = pod.version
+    if pod.connected and is_on_undone_version(pod, progress):
+        # Its files have the previous value again, but its application does not.
+        started = f"runs with the undone version {_UNTIL_REPLACED}"
+        version = pod.in_use
     why = "; ".join(filter(None, (why, started, _describe_failed_check(pod))))
     if pod.held:
         why = _with_hold(why, pod)
@@ -41,7 +47,7 @@ def _row(pod: Standing, progress: Rollout) -> tuple[str, ...]:
         f"{pod.namespace}/{pod.pod}",
         pod.serviceaccount,
         (pod.node or "-") if pod.connected or not pod.node else f"left {output.when(pod.since_ms)}",
-        "-" if pod.version is None else str(pod.version),
+        "-" if version is None else str(version),
         ": ".join(filter(None, (why, detail))) + ("" if pod.counts else " (not waited for)"),
     )
 

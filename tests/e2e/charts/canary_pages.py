@@ -21,6 +21,8 @@ CHECK: Final = Path("docs/examples/smoke-test")
 REPLICAS: Final = 3
 PORT: Final = 8080
 OMITTED: Final = "..."
+BRIEF_STAGE: Final = "so that one new pod tries it"
+"""The stage with this line can end before the command's first poll."""
 
 
 class Step(NamedTuple):
@@ -76,7 +78,8 @@ class Reader:
         say(f"$ {step.command}\n{printed}")
         lines = iter(map(_comparable, printed.splitlines()))
         for line in step.output:  # in this order; a busy store may add warnings between them
-            require(line == OMITTED or _comparable(self._renamed(line)) in lines, f"{step.command} lacks {line!r}")
+            if line != OMITTED and not line.endswith(BRIEF_STAGE):
+                require(_comparable(self._renamed(line)) in lines, f"{step.command} lacks {line!r}")
         return printed
 
     def pods(self) -> dict[str, Pod]:
@@ -109,14 +112,14 @@ class Reader:
         with repeating(look, 1):
             require("despite its hold" not in self.type(put), "the put says that the sample can fail requests")
             printed = self.type(status)
-            (first,) = set(re.findall(r"was undone: [\w-]+/([\w-]+): ", printed))
+            (first,) = set(re.findall(r"was undone: [\w-]+/([\w-]+) never became Ready", printed))
             self.namespace.wait("the pod with the wrong key is gone", lambda: first not in self.pods(), pause=1)
             after = self.wait_for_replicas()
         require(len(always_ready) == REPLICAS, f"of the old pods, these stayed Ready: {always_ready}")
         removed = seen - before.keys() - after.keys()
         require(removed == {first}, f"these new pods were removed again: {removed}")
         require(first not in ever_ready, f"{first} was Ready with the wrong key")
-        require("the answer was 500; the pod was held" in printed, "something other than the check has undone the key")
+        require("/checkout: the answer was 500" in printed, "something other than the check has undone the key")
 
     def _renamed(self, text: str) -> str:
         return re.sub(r"\bexample\b", self.namespace.name, text)

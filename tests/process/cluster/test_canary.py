@@ -26,7 +26,8 @@ PODS = 5
 TRANSCRIPT = """\
 $ printf wrong | safe put demo/db --canary
 demo/db is at version 2 (5 bytes)
-one pod gets it first, then a quarter, then all; follow it: safe rollout status demo/db --wait
+one pod gets it first, then a quarter, then all
+follow it: safe rollout status demo/db --wait
 $ safe rollout status demo/db --wait
 the canary of version 2 was undone: demo/web-3: GET http://127.0.0.1:8080/healthz: the answer was 503
 demo/db version 3: 5 of 5 pods have it
@@ -35,9 +36,9 @@ $ printf second | safe put demo/db --canary
 demo/db is at version 4 (6 bytes)
 $ safe rollout status demo/db --wait
 demo/db version 4: 5 of 5 pods have it
-passed: the pods stayed healthy with version 4, which is all that a canary can see
+passed: pods stayed healthy. Before you revoke the old value: safe history demo/db --pods
 $ safe history demo/db --pods
-all pods have version 4, since 2026-12-24T23:45:26Z at the latest, and their applications passed their health check
+all pods have version 4 since 2026-12-24T23:45:26Z; their applications passed their health check
 not visible here: an old value in an application's memory, or in a pod in mode init
 once a request that uses version 4 has succeeded, you can revoke any other value
 """

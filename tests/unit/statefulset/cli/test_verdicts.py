@@ -31,10 +31,10 @@ def passed(safe, server, kubernetes):
 
 def test_pass_claims_only_health_and_the_advice_asks_for_a_request(safe, passed):
     done = safe("rollout", "status", NAME, "--wait")
-    outcome = "passed: the pods stayed healthy with version 2, which is all that a canary can see"
+    outcome = f"passed: pods stayed healthy. Before you revoke the old value: safe history {NAME} --pods"
     assert (done.code, done.text.splitlines()[-1]) == (0, outcome)
     evidence, exceptions, verdict = safe("history", NAME, "--pods").text.splitlines()[-3:]
-    assert evidence.startswith("all pods have version 2, since ") and evidence.endswith("started with it")
+    assert evidence.startswith("all pods have version 2 since ") and evidence.endswith("started with it")
     assert exceptions == "not visible here: an old value in an application's memory, or in a pod in mode init"
     assert verdict == "once a request that uses version 2 has succeeded, you can revoke any other value"
 
@@ -148,7 +148,7 @@ def test_status_names_the_workload_and_how_to_replace_a_pod_that_holds_it_up(
     slept = []
     monkeypatch.setattr(rollout, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append))
     done = CliRunner().invoke(rollout.status, [NAME, "--wait", "--timeout", "5"], env=safe.env, catch_exceptions=False)
-    assert done.exit_code == 3 and f"waiting for the restart of 2 pods of {WEB}" in done.stderr.splitlines()[0]
+    assert done.exit_code == 3 and f"waiting for the restart of {WEB}" in done.stderr.splitlines()[0]
     assert done.stderr.count("kubectl -n payments delete pod web-0\n") == 2 * is_stuck, "while it waits, and at the end"
 
 

@@ -79,7 +79,7 @@ def test_a_workload_that_can_be_held_gets_only_the_plan(put_and_begin, kubernete
     kind = web.get("kind", "Deployment")
     said = put_and_begin(first_pods=(FirstPod(f"payments/{kind}/web", "payments/api", 0),), has_hold=True)
     plan = f"one new pod of {kind} payments/web {PLAN}"
-    assert said.splitlines() == [f"{plan}; follow it: safe rollout status {NAME} --wait"]
+    assert said.splitlines() == [plan, f"follow it: safe rollout status {NAME} --wait"]
 
 
 def test_no_hold_is_promised_if_the_leader_begins_elsewhere(put_and_begin, kubernetes):

@@ -321,4 +321,4 @@ def test_row_of_an_undone_first_pod_mentions_its_restart_once(safe, startup_cana
     report = Report(notify=RESTART_DUE, started={"payments/db": 2})
     startup_canary.node.sidecars.add("api-1", {"payments/db": 3}, pinned=frozenset("*"), report=report)
     (row,) = (line for line in safe("rollout", "status", "payments/db").text.splitlines() if "/api-1 " in line)
-    assert "started with version 2, and may use it" in row and RESTART_DUE not in row
+    assert "runs with the undone version until it is replaced" in row and RESTART_DUE not in row

@@ -119,7 +119,6 @@ def test_restarted_pods_get_one_line_for_each_stage(wait):
         0,
         [
             "following the canary of shop/db version 2",
-            "waiting for a pod that can go first, which usually takes up to 20 s",
             "first pod: replacing shop/web-a with a pod that tries it",
             "first pod: shop/web-d is starting",
             "first pod: shop/web-d is Ready, and must stay healthy for about 90 s",
@@ -127,7 +126,7 @@ def test_restarted_pods_get_one_line_for_each_stage(wait):
             "all pods: restarting Deployment shop/web",
             "all pods: the new pods of Deployment shop/web must stay healthy for about 90 s",
             "shop/db version 2: 3 of 3 pods have it",
-            "passed: the pods stayed healthy with version 2, which is all that a canary can see",
+            "passed: pods stayed healthy. Before you revoke the old value: safe history shop/db --pods",
         ],
     )
 
@@ -192,7 +191,9 @@ def test_first_writer_is_not_told_the_outcome_of_a_second_put(wait, end, awaits_
 
 def test_steps_of_a_rotation_are_one_change(wait):
     polls = [WAVES[0], of_version(3, WAVES[0], is_rotation=True), Rollout(NAME, 3, [], [], passed_version=3)]
-    assert wait(polls)[1][-1].startswith("passed: the pods stayed healthy with version 3")
+    *_, summary, outcome = wait(polls)[1]
+    assert summary.startswith("shop/db version 3: ")
+    assert outcome.startswith("passed: ")
 
 
 def test_skipped_workload_is_named_at_once(wait):
@@ -202,7 +203,7 @@ def test_skipped_workload_is_named_at_once(wait):
     polls = [FIRST_POD[1], dataclasses.replace(EVERYWHERE, **after)]
     code, lines = wait([dataclasses.replace(poll, skipped=skipped) for poll in polls])
     assert code == 3 and lines[2] == "skipped for now: Deployment shop/legacy was already unhealthy"
-    assert lines[3].endswith("waiting for the restart of 1 pod of Deployment shop/legacy, which was already unhealthy")
+    assert lines[3].endswith("waiting for the restart of Deployment shop/legacy, which was already unhealthy")
 
 
 def test_pods_that_hold_a_statefulset_up_get_their_command_at_once(wait):
@@ -231,6 +232,12 @@ def test_first_pod_is_awaited_only_while_it_is_being_chosen(wait, poll):
     assert "can go first" not in "".join(wait([poll], "--wait", "--timeout", "5")[1])
 
 
+@pytest.mark.parametrize(("polls", "is_told"), [(2, False), (10, True)])
+def test_only_a_slow_choice_of_the_first_pod_is_told(wait, polls, is_told):
+    _, lines = wait([*FIRST_POD[:1] * polls, EVERYWHERE])
+    assert ("waiting for a pod that can go first, which usually takes up to 20 s" in lines) == is_told
+
+
 def test_only_a_long_wait_for_a_pod_is_explained(wait):
     assert "NotReady" not in "".join(wait(FIRST_POD[2:3], "--timeout", "1")[1])
     lines = wait(FIRST_POD[2:3], "--wait", "--timeout", "100")[1]
@@ -246,7 +253,10 @@ def test_a_held_pod_is_named_with_its_answer(wait):
     answer = "GET http://127.0.0.1:8080/checkout: the answer was 500"
     poll = first_pod([*KEPT, replace(new("web-d"), held=answer, held_version=2)], "starting")
     _, story = wait([poll, poll, EVERYWHERE])
-    assert story.count(f"shop/web-d is held, and not Ready until verify passes: {answer}") == 1
+    assert story.count("first pod: shop/web-d is held, and not Ready until its check passes") == 1
+    assert answer not in "".join(story)
+    _, long_story = wait([*[poll] * 130, EVERYWHERE])
+    assert long_story.count(f"shop/web-d is still held: {answer}") == 1
     _, status = wait([poll], "--timeout", "1")
     (row,) = (line for line in status if line.startswith("shop/web-d"))
     assert row.endswith(f"started in the canary; held, and so not Ready: {answer}")
@@ -274,8 +284,8 @@ def test_promote_is_named_once_and_only_after_the_held_pod_has_passed(wait):
     observed = [first_pod([*KEPT, VERIFIED], "observed", seconds) for seconds in (89, 88)]
     _, lines = wait([first_pod([*KEPT, held], "starting"), *observed, EVERYWHERE])
     (advice,) = (line for line in lines if SHORTCUT in line)
-    assert advice.startswith("shop/web-d has passed its check with version 2; only if the previous value has stopped")
-    assert "is Ready" in lines[lines.index(advice) - 1]
+    assert advice.startswith("to skip the rest if the old value is revoked: ")
+    assert lines[lines.index(advice) - 1] == "shop/web-d has passed its check with version 2"
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 def put(safe, *options):
     done = safe("put", NAME, "--canary", *options, stdin=b"two")
     assert done.code == 0, done.error
-    return done.error.splitlines()
+    return [line for line in done.error.splitlines() if not line.startswith("follow it: ")]
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_gap_is_named_although_another_workload_tries_the_value(safe, kubernetes
 def test_well_configured_workloads_get_only_the_plan(safe, kubernetes, pods, plan):
     for pod in pods:
         kubernetes.add(**pod)
-    assert put(safe) == [f"{plan}; follow it: safe rollout status {NAME} --wait"]
+    assert put(safe) == [plan]
 
 
 @pytest.mark.parametrize(
@@ -100,7 +100,7 @@ def test_whole_restart_is_announced_before_the_write_and_in_a_dry_run(safe, kube
     warning, plan = put(safe)
     assert warning.startswith(f"warning: {NAME}: StatefulSet payments/web cannot try the value in one pod first")
     assert "so a change restarts all pods" in warning, "before the write, it is unknown whether the value changes"
-    assert remedy in warning and plan.startswith("one workload is restarted to try it; ")
+    assert remedy in warning and plan == "one workload is restarted to try it"
     assert (previewed.code, warning in previewed.error) == (0, True), previewed.error
     assert refused.code != 0 and warning in refused.error
 
@@ -177,6 +177,13 @@ def test_one_unhealthy_pod_of_a_healthy_workload_is_no_gap(safe, kubernetes):
     assert len(put(safe)) == 1
 
 
+def test_the_next_command_stands_below_the_warnings(safe, kubernetes):
+    kubernetes.add(notify="signal")
+    *_, warning, last = safe("put", NAME, "--canary", stdin=b"two").error.splitlines()
+    assert warning.startswith("warning: ")
+    assert last == f"follow it: safe rollout status {NAME} --wait"
+
+
 def test_put_says_when_the_canary_starts(safe, kubernetes):
     kubernetes.add(verify=True)
     assert "the canary does not start before 2099-01-01T00:00:00Z" in put(safe, "--not-before", "2099-01-01")
@@ -238,7 +245,7 @@ def test_history_claims_only_what_the_pods_prove(safe, kubernetes, pod, expected
 def test_old_value_is_needed_while_the_canary_can_be_undone(safe, kubernetes):
     put(safe)
     kubernetes.add(version=2, verify=True)
-    assert safe("history", NAME, "--pods").text.endswith("version 2 is in a canary, which can still be undone\n")
+    assert "version 2 is in a canary, which can still be undone\n" in safe("history", NAME, "--pods").text
 
 
 @pytest.mark.parametrize(("verify", "unchecked"), [(False, ["payments/web-0"]), (True, None)])
