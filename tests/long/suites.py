@@ -69,4 +69,5 @@ SUITES: Final = (
     Suite("benchmarks", installers=(LAB,)),
     *(Suite(f"bench-{name}", "--quick", (LAB,)) for name in ("control", "admissions", "startup", "api")),
     Suite("bench-instructions", "--quick", ("tests/bench/install-valgrind",)),
+    Suite("bench-beside", "--quick"),
 )
