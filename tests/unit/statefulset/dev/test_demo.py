@@ -17,8 +17,6 @@ from statefulset import signals
 from statefulset.dev import _demo, _sample_app, _sample_provider, run, view
 from statefulset.dev.harness import Options
 
-from .test_view import SNAPSHOT
-
 pytestmark = pytest.mark.extended
 
 KEYS = (b"the old one", b"the newer one")
@@ -84,14 +82,16 @@ def test_the_printed_variables_can_be_pasted_whatever_the_paths(tmp_path: Path) 
 
 
 def test_the_instructions_are_the_last_lines_of_a_log(monkeypatch, capsys):
+    snapshot = view.Snapshot({"safe-0": None}, {"safe-0": "process 1"}, {"web-1": None}, secrets=(), more=False)
+
     def snapshots(cluster):
-        yield SNAPSHOT
+        yield snapshot
         raise signals.Stopped(signal.SIGINT)
 
     cluster = SimpleNamespace(names=["safe-0"], start=lambda: None, stop=list)
     monkeypatch.setattr(_demo, "DemoCluster", lambda options, events: cluster)
     monkeypatch.setattr(_demo, "how_to", lambda *_: "the instructions")
-    monkeypatch.setattr(view, "observe", lambda cluster: SNAPSHOT)
+    monkeypatch.setattr(view, "observe", lambda cluster: snapshot)
     monkeypatch.setattr(run, "_snapshots", snapshots)
     monkeypatch.setattr(signals, "leave", lambda: None)
     assert run.until_stopped(Options(), demo=True) == 0

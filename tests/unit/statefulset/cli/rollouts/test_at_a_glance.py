@@ -17,7 +17,7 @@ from statefulset.client.merge import Rollout
 
 from .....checkout import ROOT
 from .....fakes.answers import made
-from .test_canary_story import EVERYWHERE, NAME, WEB, first_pod, new, old, pod, restart, running, wait
+from .polls import EVERYWHERE, NAME, WEB, first_pod, new, old, pod, restart, running, wait
 
 __all__ = ["wait"]  # a fixture
 
