@@ -5,7 +5,7 @@ It combines what sidecars report (a `Standing`) with what Kubernetes shows (a `C
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from node.model import routes
@@ -25,6 +25,7 @@ MAX_NAMES_SHOWN: Final = 5
 """The number of workloads that one message names."""
 OLD_STORE: Final = merge.OLD_STORE
 UPGRADE_STORE: Final = "it reads the secret only at startup, which needs store nodes of 0.4.0 or later"
+_PROBE_GAPS: Final = (Gap.NO_PROBE, Gap.PORT_PROBE)
 _FOREIGN: Final = "a workload in another namespace"
 _RESTART: Final = "`raftsafe.io/notify: restart`"
 _VERIFY: Final = '`raftsafe.io/verify: ":PORT/PATH"`'
@@ -198,10 +199,7 @@ def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -
     trying = {each.workload for each in found if each.proof.tries and each.is_running and not each.is_unhealthy}
     gaps = list(_idle_gaps(rollout, consumers, namespace, with_accounts=bool(found)))
     with_failing_check = {workload for workload, _ in _present_value.pods_with_failing_check(rollout, consumers)}
-    shielded = {_listed_witness(pod).workload for pod in _predicted_roles.shielded_pods(consumers, rollout)}
-    for witness in found:
-        if witness.workload in shielded and witness.proof.gap in (Gap.NO_PROBE, Gap.PORT_PROBE):
-            continue  # it need not notice a wrong value, because it does not get one
+    for witness in _without_shielded(found, rollout, consumers):
         if witness.workload in with_failing_check and witness.proof.gap is None:
             continue  # it has a more exact warning
         is_foreign = _is_foreign(witness, namespace)
@@ -218,6 +216,12 @@ def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -
     # These go first, because a SafeSecret's status has room for only a few sentences.
     failing_checks = _present_value.describe_failing_checks(rollout, consumers, namespace)
     return failing_checks + grouped(gaps) + (unchecked if consumers.error else [])
+
+
+def _without_shielded(found: Sequence[Witness], rollout: Rollout, consumers: Consumers) -> list[Witness]:
+    """Leave out the pods that need no probe, because a held pod keeps a wrong value from them."""
+    shielded = {_listed_witness(pod).workload for pod in _predicted_roles.shielded_pods(consumers, rollout)}
+    return [each for each in found if each.workload not in shielded or each.proof.gap not in _PROBE_GAPS]
 
 
 def describe_held(rollout: Rollout) -> list[str]:
@@ -237,7 +241,8 @@ def describe_unproved(rollout: Rollout, consumers: Consumers) -> list[str]:
     causes = [
         (name, "it has no running pod") for name, _ in _idle_gaps(rollout, consumers, "", with_accounts=bool(found))
     ]
-    for witness in found:
+    has_verified_pod = any(pod.verified for pod in rollout.pods)
+    for witness in _without_shielded(found, rollout, consumers) if has_verified_pod else found:
         gap = witness.proof.gap
         subject = _FOREIGN if _is_foreign(witness, "") else witness.workload
         if gap is Gap.NOT_REPLACED and witness.workload not in trying:  # a partition keeps only some pods

@@ -350,21 +350,25 @@ class Site(Cluster):
 
         `meanwhile` is called for each second that the put waits.
         """
-        api = SimpleNamespace(request=self._list, may_restart=self._may_restart, may_evict=self._may_evict)
-        finder = ConsumerFinder(api, "raftsafe", self.drivers[self.leader]._clock, lambda: self.store.level)
-        consumers = asyncio.run(finder.find(self.store.get(name)))
-        assert not consumers.error
+        consumers = self.consumers(name)
         client = SimpleNamespace(connection=SimpleNamespace(tunnel=None))
         lines = []
         with (
-            mock.patch.object(canary_notes.rollouts, "ask", lambda _, name: self._rollout(name)),
+            mock.patch.object(canary_notes.rollouts, "ask", lambda _, name: self.rollout(name)),
             mock.patch.object(canary_notes.output, "note", lines.append),
             mock.patch.object(_first_step, "time", WaitingTime(meanwhile)),
         ):
             canary_notes.note_put(client, name, consumers=consumers)
         return "\n".join(lines)
 
-    def _rollout(self, name):
+    def consumers(self, name):
+        api = SimpleNamespace(request=self._list, may_restart=self._may_restart, may_evict=self._may_evict)
+        finder = ConsumerFinder(api, "raftsafe", self.drivers[self.leader]._clock, lambda: self.store.level)
+        consumers = asyncio.run(finder.find(self.store.get(name)))
+        assert not consumers.error
+        return consumers
+
+    def rollout(self, name):
         record = self.store.get(name)
         receipts = [pod.receipt() for pod in self.listed if pod.sidecar]
         pods = [standing_of(record, each, int(self.now * 1000), False, record.index) for each in receipts]

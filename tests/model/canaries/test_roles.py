@@ -7,6 +7,7 @@ import itertools
 import pytest
 
 from node.store import commands
+from statefulset.rollouts import evidence
 
 from .site import NAME, NEW, OTHER, App, Site
 
@@ -239,6 +240,19 @@ def test_a_worker_gets_no_warning_beside_a_web_server_that_holds(check):
     site.settle()
     worker.pods[0].object["spec"]["containers"][0]["readinessProbe"] = None
     assert ("Deployment shop/mailer may not notice" in write(site, wrong=False)) == (not check)
+
+
+@pytest.mark.parametrize("check", ["key", ""])
+def test_a_worker_without_a_probe_is_proved_by_the_held_pod(check):
+    site = Site()
+    App(site, "shop/web", 2, check)
+    worker = App(site, "shop/mailer", 1)
+    site.settle()
+    write(site, wrong=False)
+    assert finish(site) == "passed"
+    worker.pods[0].object["spec"]["containers"][0]["readinessProbe"] = None
+    unproved = evidence.describe_unproved(site.rollout(NAME), site.consumers(NAME))
+    assert any("Deployment shop/mailer" in line for line in unproved) == (not check)
 
 
 def test_a_first_pod_whose_sidecar_restarts_while_the_last_old_pod_terminates_still_passes():
