@@ -9,6 +9,8 @@ version that it started with (0 for none, None if unknown).
 
 A disconnected pod on a NotReady Kubernetes node is `stranded`. An `orphan` was served by a store node that does not
 respond, and has not reconnected.
+
+The command of `resume --check` runs with /bin/sh. It gets no standard input, and its output goes to standard error.
 """
 
 from __future__ import annotations
