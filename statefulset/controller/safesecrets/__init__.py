@@ -3,6 +3,7 @@
 secrets.py        reconciles one SafeSecret against the API server and the store
 reconcile.py      decides the next action and the status; applier_condition.py and _stalled.py add a condition each
 _ownership.py     decides what the deletion of a SafeSecret does; _hooks.py finds the other mistakes of a hook
+_always_canary.py writes the status field that keeps `alwaysCanary` from an older safe-control
 drift.py          describes the changes that a SafeSecret reverts
 _write_events.py  turns a write's warnings into Events; _spec_events.py warns once of a risky spec
 canary_events.py  records the progress of canaries, also on the workloads that _canary_workloads.py finds

@@ -25,6 +25,7 @@ pytestmark = pytest.mark.slow
 WITHOUT_ALWAYS_CANARY = "75136d8d"
 SAFESECRET = "/apis/raftsafe.io/v1alpha1/namespaces/shop/safesecrets/db"
 APPLY = "kubectl apply -f chart/templates"
+NEEDS_NEW_CONTROL = "alwaysCanary requires safe-control 0.11.0"
 MARKING = {
     ("put", NAME, "--always-canary"): b"new",
     ("patch", NAME, "--always-canary"): b"",
@@ -203,17 +204,50 @@ def test_old_safe_control_cannot_write_a_marked_secret_untried(plane, old, tmp_p
         control.reconcile(NAME)
         assert ready(plane)["reason"] == "Stored"
         assert "always_canary" not in stored(store)
-        assert "hasAlwaysCanary" not in plane.http.get(SAFESECRET).json()["status"]
+        assert not plane.http.get(SAFESECRET).json()["status"]["hasAlwaysCanary"]
 
 
-def test_old_safe_control_cannot_report_a_mark_that_it_has_ignored(plane, old, tmp_path):
+def test_mark_is_refused_until_a_new_safe_control_has_seen_the_safesecret(plane, old, tmp_path):
     with MixedStore(plane, NEW, tmp_path) as store, reconciler(store) as control:
         declare(store, b"right")
         reconcile_with(old, store)
-        assert ready(plane)["status"] == "True"
 
-        declare(store, b"right", "--always-canary")
-        assert "alwaysCanary requires safe-control 0.11.0" in reconcile_with(old, store)
+        write_chart(store, b"wrong", "--always-canary")
+        refusal = run(plane, APPLY)
+        reconcile_with(old, store)
+        assert stored(store)["version"] == 1
+        assert refusal.returncode == 1
+        assert NEEDS_NEW_CONTROL in refusal.stderr
+
+        control.reconcile(NAME)
+        plane.shell(APPLY)
+        control.reconcile(NAME)
+        assert ready(plane)["reason"] == "Canary"
+        assert stored(store)["always_canary"]
+
+
+def test_old_safe_control_writes_nothing_for_a_new_safesecret_with_a_mark(plane, old, tmp_path):
+    """Helm creates a hook anew for each upgrade, so its secret exists already."""
+    with MixedStore(plane, NEW, tmp_path) as store, reconciler(store) as control:
+        store.typed(NEW, "put", NAME, stdin=b"right")
+        declare(store, b"wrong", "--always-canary")
+        assert NEEDS_NEW_CONTROL in reconcile_with(old, store)
+        assert stored(store)["version"] == 1
+        assert not ready(plane)
+
+        control.reconcile(NAME)
+        assert ready(plane)["reason"] == "Canary"
+        assert stored(store)["always_canary"]
+
+
+@pytest.mark.parametrize("options", [[], ["--canary"]], ids=["plain", "canary"])
+def test_safe_control_that_is_rolled_back_alone_cannot_report_a_mark_as_stored(plane, old, tmp_path, options):
+    with MixedStore(plane, NEW, tmp_path) as store, reconciler(store) as control:
+        declare(store, b"right")
+        control.reconcile(NAME)
+
+        declare(store, b"right", "--always-canary", *options)
+        assert NEEDS_NEW_CONTROL in reconcile_with(old, store)
         assert not ready(plane)
 
         control.reconcile(NAME)
