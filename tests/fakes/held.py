@@ -23,11 +23,14 @@ class Application:
     def __init__(self) -> None:
         application = self
         self.status = 500
+        self.host = ""
+        """If it is set, a request for another host gets 400."""
         self.requests = 0
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
-                self.send_response(application.status)
+                is_allowed = application.host in ("", self.headers["Host"])
+                self.send_response(application.status if is_allowed else 400)
                 self.end_headers()
                 application.requests += 1
 

@@ -59,11 +59,18 @@ def account(plane: ControlPlane, name: str) -> tuple[Path, dict[str, str]]:
 
 
 @contextlib.contextmanager
-def reconciler(store: Store) -> Iterator[SecretReconciler]:
-    """The part of safe-control that writes SafeSecrets to the store, with safe-control's permissions."""
+def control_client(store: Store) -> Iterator[Nodes]:
+    """A connection to the store, with safe-control's permissions."""
     token = store.plane.folder / "control.token"
     token.write_text(store.plane.token("raftsafe", "safe-control", installation.ADMIN_AUDIENCE))
     with Nodes(Connection(store.servers(), store.folders.ca_file, token), store.servers()[0], 20.0) as nodes:
+        yield nodes
+
+
+@contextlib.contextmanager
+def reconciler(store: Store) -> Iterator[SecretReconciler]:
+    """The part of safe-control that writes SafeSecrets to the store, with safe-control's permissions."""
+    with control_client(store) as nodes:
         yield SecretReconciler(Api(in_cluster(*account(store.plane, "safe-control"))), nodes)
 
 

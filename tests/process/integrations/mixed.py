@@ -1,4 +1,4 @@
-"""An installation in which each part is of 0.9.0 or of this checkout.
+"""An installation in which each part is of an earlier release or of this checkout.
 
 The API server, the Deployment controller, both webhooks, the nodes, the sidecars and `safe` are real. `Pods` stands in
 for the scheduler and the kubelet, and safe-control's restarts run without the rest of it.
@@ -22,9 +22,9 @@ from ...checkout import ROOT
 from ...fakes.held import Application, is_ready
 from ..behavior.admission import LABEL, webhook
 from ..upgrade.cluster import NEW, PATIENCE, Cluster
-from .clusters import account
+from .clusters import account, repeating
 from .control_plane import Store, control_plane
-from .programs import need, serving
+from .programs import need, serving, until
 
 NAME = "shop/db"
 PODS = "/api/v1/namespaces/shop/pods"
@@ -75,10 +75,15 @@ def template(side="new", option="hold=yes"):
         "raftsafe.io/inject": "true",
         "raftsafe.io/secrets": "db",
         "raftsafe.io/notify": "restart",
-        "raftsafe.io/verify": f"http GET http://127.0.0.1:8080/ within=1 delay=0 timeout=60 {option}",
+        "raftsafe.io/verify": f"http GET http://127.0.0.1:8080/ within=1 delay=0 timeout=10 {option}",
     }
     spec = {"serviceAccountName": "web", "nodeName": "local", "containers": [{"name": "web", "image": "web"}]}
     return {"metadata": {"labels": {LABEL: side}, "annotations": annotations}, "spec": spec}
+
+
+def admit(plane, pod):
+    pod["metadata"]["name"] = "web"
+    return plane.http.post(f"{PODS}?dryRun=All", json=pod)
 
 
 class MixedStore(Cluster):
@@ -97,9 +102,9 @@ class MixedStore(Cluster):
     def _admin_token(self, person, lifetime):
         return self.plane.token("ops", "admin", installation.ADMIN_AUDIENCE)
 
-    def attempt(self, build, *words, stdin=b"", node="") -> CommandResult:
+    def attempt(self, build, *words, stdin=b"", node="", **variables) -> CommandResult:
         """Run the `safe` of a build, against one node or all."""
-        environment = self.client_env() | {"SAFE_SERVER": ",".join(self.access(node).servers)}
+        environment = self.client_env() | {"SAFE_SERVER": ",".join(self.access(node).servers)} | variables
         return self._run((*build.commands["safe"], *map(str, words)), environment, stdin, PATIENCE)
 
     def typed(self, build, *words, **options) -> CommandResult:
@@ -159,8 +164,9 @@ class Pod:
 class Pods:
     """Runs a sidecar of `build` for each pod, with the settings and the readiness probe that the webhook gives it."""
 
-    def __init__(self, store, build):
+    def __init__(self, store, build, host=""):
         self._store = store
+        self._host = host
         self._http = store.plane.http
         self._build = build
         self.running = {}
@@ -193,6 +199,7 @@ class Pods:
         (sidecar,) = (each for each in spec["initContainers"] if each["name"] == SIDECAR)
         store = self._store
         pod = Pod(store.folders.mount(name))
+        pod.application.host = self._host
         token = store.folders.tokens / name
         request = {"audiences": [installation.DELIVERY_AUDIENCE], "boundObjectRef": {"kind": "Pod", "name": name}}
         issued = store.plane.create("/api/v1/namespaces/shop/serviceaccounts/web/token", spec=request)
@@ -200,6 +207,8 @@ class Pods:
         env = {each["name"]: each["value"] for each in sidecar["env"] if "value" in each}
         env |= programs.sidecar_env(store.ports, store.folders.ca_file, token, pod.mount, name, [NAME])
         env["SAFE_VERIFY"] = env["SAFE_VERIFY"].replace(":8080/", f":{pod.application.port}/")
+        if any(each["name"] == "SAFE_POD_IP" for each in sidecar["env"]):
+            env["SAFE_POD_IP"] = "127.0.0.1"
         workload = Workload(name, "shop", "web", pod.mount, token, f"sidecar-{name}")
         store.workloads[name] = workload
         store.builds[workload.process] = self._build
@@ -227,3 +236,25 @@ class Pods:
         headers = {"Content-Type": "application/merge-patch+json"}
         body = {"status": self.running[name].status()}
         self._http.patch(f"{PODS}/{name}/status", json=body, headers=headers).raise_for_status()
+
+
+@contextlib.contextmanager
+def deployed(store, sidecar, replicas=1, pod=None, host=""):
+    """Run a Deployment that holds, whose pods start with the value `right`. They accept only `host`, if that is set."""
+    store.typed(NEW, "put", NAME, "--for", "shop/web", stdin=b"right")
+    pod = pod or template()
+    spec = {"replicas": replicas, "selector": {"matchLabels": pod["metadata"]["labels"]}, "template": pod}
+    store.plane.create(DEPLOYMENTS, metadata={"name": "web"}, spec=spec)
+    pods = Pods(store, sidecar, host)
+    try:
+        with repeating(pods.sync, 0.3):
+            wait_for(pods, [("right", True)] * replicas)
+            yield pods
+    finally:
+        for name in list(pods.running):
+            pods.remove(name)
+        store.plane.shell("kubectl -n shop delete deployments,replicasets,pods --all --force")
+
+
+def wait_for(pods, states):
+    until(lambda: pods.states() == states, lambda: f"the pods are {states}, and not {pods.states()}")

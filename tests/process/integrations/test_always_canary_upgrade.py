@@ -278,7 +278,13 @@ def test_old_crd_refuses_it_or_drops_it_with_a_warning(plane, old, tmp_path):
             "Helm 4": ("refused", True),
         }
 
-        store.typed(NEW, "put", NAME, "--always-canary", stdin=b"right")
+        declare(store, b"right")
+        control.reconcile(NAME)
+        settled = plane.http.get(SAFESECRET).json()
+        control.reconcile(NAME)  # the CRD drops `hasAlwaysCanary`, and a change would start the next reconciliation
+        assert plane.http.get(SAFESECRET).json() == settled
+
+        store.typed(NEW, "patch", NAME, "--always-canary")
         declare(store, b"wrong")
         control.reconcile(NAME)
         assert ready(plane)["reason"] == "Canary"

@@ -5,7 +5,6 @@ test_bare_accounts_upgrade.py has the old CRD, and such a grant with the old saf
 
 from __future__ import annotations
 
-import contextlib
 import json
 import uuid
 
@@ -13,8 +12,8 @@ import pytest
 
 from ..upgrade import builds
 from ..upgrade.cluster import NEW
-from .clusters import RECONCILE_ONCE, reconciler, repeating
-from .mixed import DEPLOYMENTS, NAME, PODS, RESTARTS, MixedStore, Pods, mixed_plane, old_control, template
+from .clusters import RECONCILE_ONCE, reconciler
+from .mixed import NAME, RESTARTS, MixedStore, admit, deployed, mixed_plane, old_control, template, wait_for
 from .programs import until
 
 pytestmark = pytest.mark.slow
@@ -36,33 +35,6 @@ def plane(tmp_path_factory, old):
     with mixed_plane(tmp_path_factory.mktemp("plane"), old) as started:
         until(lambda: "SAFE_HOLD" in admit(started, template()).text, "the webhooks are called")
         yield started
-
-
-def admit(plane, pod):
-    pod["metadata"]["name"] = "web"
-    return plane.http.post(f"{PODS}?dryRun=All", json=pod)
-
-
-@contextlib.contextmanager
-def deployed(store, sidecar, replicas=1):
-    """Run a Deployment with `hold=yes`, whose pods start with the value `right`."""
-    store.typed(NEW, "put", NAME, "--for", "shop/web", stdin=b"right")
-    pod = template()
-    spec = {"replicas": replicas, "selector": {"matchLabels": pod["metadata"]["labels"]}, "template": pod}
-    store.plane.create(DEPLOYMENTS, metadata={"name": "web"}, spec=spec)
-    pods = Pods(store, sidecar)
-    try:
-        with repeating(pods.sync, 0.3):
-            wait_for(pods, [("right", True)] * replicas)
-            yield pods
-    finally:
-        for name in list(pods.running):
-            pods.remove(name)
-        store.plane.shell("kubectl -n shop delete deployments,replicasets,pods --all --force")
-
-
-def wait_for(pods, states):
-    until(lambda: pods.states() == states, lambda: f"the pods are {states}, and not {pods.states()}")
 
 
 def declare(store, value, *options):
