@@ -73,14 +73,14 @@ def translate(pod: pods.Pod, annotations: Mapping[str, str]) -> Translation:
 
 
 def image_warnings(options: Options, image: str) -> Iterator[str]:
-    """Warn if the sidecar's image may ignore the route. Its check could then fail with a right value."""
+    """Warn if the sidecar's image may ignore the route. Its check could then fail, or reach another virtual host."""
     if _route.VARIABLE not in options.environment or not options.custom_image:
         return
     version = _TAG_VERSION.search(image.partition("@")[0])
     if version is None or (int(version[1]), int(version[2])) < _FIRST_SIDECAR_WITH_ROUTE:
         yield (
-            f"{ANNOTATION}: a sidecar older than 0.11.0 calls 127.0.0.1 without headers, which can undo a right value; "
-            f"check the version of {image}"
+            f"{ANNOTATION}: a sidecar older than 0.11.0 calls 127.0.0.1 without headers, which can undo a right value "
+            f"or pass a wrong one; check the version of {image}"
         )
 
 

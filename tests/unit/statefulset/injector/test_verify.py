@@ -175,7 +175,7 @@ def test_only_replica_that_is_stopped_first_is_warned(text):
 def test_sidecar_image_that_may_ignore_the_route_is_named(image, is_warned):
     injector = InjectorSettings(image, INJECTOR.nodes, custom_image=True)
     warnings = inject(with_check(":8080/pay", web()), "shop", injector, None).warnings
-    assert any(image in each for each in warnings) == is_warned
+    assert any(image in each and "pass a wrong one" in each for each in warnings) == is_warned
     assert not inject(with_check("http GET http://127.0.0.1/", web()), "shop", injector, None).warnings
 
 
