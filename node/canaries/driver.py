@@ -16,7 +16,7 @@ from node.canaries._seen import Seen
 from node.canaries._undo import Undo
 from node.canaries.cut_off import connected_pods, digests_of
 from node.canaries.health import Listing
-from node.canaries.observer import PodObserver
+from node.canaries.observer import MAX_VACANCY_PAUSE_SECONDS, PodObserver
 from node.canaries.progress import Admission, Rollback
 from node.canaries.recipients import find_trial_pods, merge_trial_pods
 from node.canaries.report import CanaryReport, build_report, departures, encode_report, parse_report
@@ -165,11 +165,22 @@ class CanaryDriver:
                 report_seconds = self._clock.now() - began
                 await self._lead(active)
                 if active:
-                    await asyncio.sleep(max(PASS_INTERVAL_SECONDS, SLEEP_PER_WORK_SECOND * report_seconds))
+                    await self._rest(report_seconds)
                 else:
                     await next_tick(PASS_INTERVAL_SECONDS)
         finally:
             self._track_only([])
+
+    async def _rest(self, report_seconds: float) -> None:
+        """Sleep in proportion to the work of a pass. A vacancy ends that early, because its pod waits only briefly."""
+        remaining = max(PASS_INTERVAL_SECONDS, SLEEP_PER_WORK_SECOND * report_seconds)
+        interval = max(MAX_VACANCY_PAUSE_SECONDS, report_seconds)
+        while remaining > interval:
+            await asyncio.sleep(interval)
+            remaining -= interval
+            if any(record.trying is not None and record.trying.has_vacancy for record in self._store.canaries()):
+                return
+        await asyncio.sleep(remaining)
 
     def waiting(self, record: Record) -> list[CanaryWorkload]:
         """Return the workloads that the canary of a secret waits for. Only the leader knows any."""

@@ -60,8 +60,7 @@ class _Watch:
     task: asyncio.Task[None] | None = None
 
     def is_due(self, canary: Canary, now: float) -> bool:
-        has_vacancy = any(first.is_vacant for first in canary.first_pods)
-        pause_seconds = min(self.pause_seconds, MAX_VACANCY_PAUSE_SECONDS if has_vacancy else MAX_PAUSE_SECONDS)
+        pause_seconds = min(self.pause_seconds, MAX_VACANCY_PAUSE_SECONDS if canary.has_vacancy else MAX_PAUSE_SECONDS)
         return (self.task is None or self.task.done()) and now >= self.began + PAUSE_SECONDS + pause_seconds
 
 

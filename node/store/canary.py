@@ -183,6 +183,10 @@ class Canary(Stored, frozen=True):
         return None
 
     @property
+    def has_vacancy(self) -> bool:
+        return any(first.is_vacant for first in self.first_pods)
+
+    @property
     def would_bypass_hold(self) -> bool:
         """Whether a value that took over this canary would reach the pods of a wave before a held pod."""
         return self.has_hold and (bool(self.pods) or self.wave > Wave.ONE_POD)
