@@ -6,6 +6,9 @@ start. A `subPath` for a missing key keeps the pod from starting, where the kube
 `exec` startup probe whose program does not exist restarts a container that has replaced variables. If a container fills
 its writable `/.raftsafe/started`, new values stop arriving, but removals still work.
 
+If another webhook copies the variables into its own container, that container needs a `command` or an entrypoint too.
+A webhook that adds a reference to the Secret can add it a second time, unless it has `reinvocationPolicy: Never`.
+
 A replaced secret has no files in the ordinary directory, and is in a rendered file only if its rule names it. Listing
 it in `raftsafe.io/secrets` lifts both restrictions. A template that requires it, and whose rule does not list it, has
 the same effect.
