@@ -86,13 +86,7 @@ class CanaryStory:
         """Return the new lines about a running canary. `summary` is added if it stands still; `now` is monotonic."""
         assert rollout.canary is not None
         if rollout.version != self._version:
-            self._version = rollout.version
-            self._told = set()
-            self._stages = {}
-            self._earlier = set()
-            self._has_slow_probes = False
-            self._held_pods = HeldPods()
-            self._first_seen = now
+            self._begin_version(rollout.version, now)
         self._has_slow_probes |= any(workload.reason == SLOW_PROBES for workload in rollout.waiting)
         lines = [_Line("start", f"following the canary of {rollout.name} version {rollout.version}")]
         is_overdue = now - self._first_seen >= _QUICK_CHOICE_SECONDS
@@ -105,6 +99,19 @@ class CanaryStory:
         lines += (_Line(text, text, USUAL_HOLD_SECONDS) for text in self._held_pods.news(rollout, now))
         lines += _shortcut(rollout)
         lines += (_Line(text, text) for text in _describe_holdups(rollout))
+        return self._untold(lines, summary, now)
+
+    def _begin_version(self, version: int, now: float) -> None:
+        self._version = version
+        self._told = set()
+        self._stages = {}
+        self._earlier = set()
+        self._has_slow_probes = False
+        self._held_pods = HeldPods()
+        self._first_seen = now
+
+    def _untold(self, lines: Sequence[_Line], summary: str, now: float) -> list[str]:
+        """Return the lines that are new, or the summary after a long silence, and remember them as told."""
         news = [line for line in lines if line.event not in self._told]
         if not news and now >= self._quiet_until and summary not in self._told:
             news = [_Line(summary, summary)]

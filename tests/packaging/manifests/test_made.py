@@ -121,7 +121,7 @@ def test_a_safesecret_and_its_status_have_no_field_that_the_definition_does_not_
     refused = reconcile.failed_status(made, "Invalid", "why", "2026-11-24T12:00:00Z")
     stored = reconcile.applied_status({**made, "status": refused}, 7, "2026-11-24T12:00:00Z")
     told = reconcile.delivered_status({**made, "status": stored}, 1, 2)
-    assert told is not None and len(told) == 5
+    assert told is not None and len(told) == 6
     for status in (refused, stored, told):
         jsonschema.validate({**made, "status": status}, schema)
     with pytest.raises(jsonschema.ValidationError):
