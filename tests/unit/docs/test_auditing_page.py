@@ -21,11 +21,19 @@ def test_every_invariant_names_a_function_and_a_test():
         assert re.match(r"`tests/[\w/]+\.py:\w+`", tested_by), invariant
 
 
+def guarantees(text: str) -> list[str]:
+    return re.findall(r"^- \*\*(.+?)\.\*\*", text, re.M)
+
+
 def test_every_guarantee_names_its_tests():
+    listed = guarantees(section("All guarantees"))
+    assert "Durability" in listed
+    assert re.findall(r"^\| (.+?) \| `tests/", section("The tests of the guarantees"), re.M) == listed
+
+
+def test_every_guarantee_on_the_users_page_is_in_the_full_list():
     promises = (ROOT / "docs/reference/promises.md").read_text("utf-8").partition("\n## Stable interface\n")[0]
-    guarantees = re.findall(r"^- \*\*(.+?)\.\*\*", promises, re.M)
-    assert "Durability" in guarantees
-    assert re.findall(r"^\| (.+?) \| `tests/", section("The tests of the guarantees"), re.M) == guarantees
+    assert {"Durability"} <= set(guarantees(promises)) <= set(guarantees(section("All guarantees")))
 
 
 def test_page_explains_every_module_that_may_decrypt():
