@@ -34,6 +34,11 @@ def names(page: str, title: str) -> list[str]:
     return [name for cell in cells for name in re.findall("`(.+?)`", cell)]
 
 
+def settings(title: str) -> list[str]:
+    """The settings that users set, and those that the webhook and the manifests set."""
+    return [*names("reference/settings.md", title), *names("internals/wiring.md", title)]
+
+
 def text(module: ModuleType) -> str:
     return Path(module.__file__ or "").read_text("utf-8")
 
@@ -47,13 +52,13 @@ def text(module: ModuleType) -> str:
     ],
 )
 def test_every_variable_is_a_row(title: str, sources: list[ModuleType]) -> None:
-    shown = [name.removeprefix("_") for name in names("reference/settings.md", title)]
+    shown = [name.removeprefix("_") for name in settings(title)]
     assert len(shown) == len(set(shown))
     assert set(shown) == {name for source in sources for name in VARIABLE.findall(text(source))}
 
 
 def test_every_annotation_is_a_row() -> None:
-    assert sorted(names("reference/settings.md", "Pod annotations")) == sorted(KNOWN)
+    assert sorted(settings("Pod annotations")) == sorted(KNOWN)
 
 
 def codes_in(package: str) -> set[str]:

@@ -156,8 +156,9 @@ def test_invalid_peer_template_is_rejected(template: str) -> None:
 
 
 def test_the_table_in_the_document_has_every_setting_and_its_default() -> None:
-    source, page = Path(settings.__file__), Path(__file__).parents[3] / "docs" / "reference" / "settings.md"
-    section = page.read_text().partition("\n## Node\n")[2].partition("\n## ")[0]
+    source, docs = Path(settings.__file__), Path(__file__).parents[3] / "docs"
+    pages = [(docs / page).read_text() for page in ("reference/settings.md", "internals/wiring.md")]
+    section = "".join(page.partition("\n## Node\n")[2].partition("\n## ")[0] for page in pages)
     table = re.findall(r"^\| (`SAFE_.*?) \| (.*?) \| .* \|$", section, re.MULTILINE)
     variable = re.compile("SAFE_[A-Z_]*[A-Z]")
     told = [name for first, _ in table for name in variable.findall(first)]
