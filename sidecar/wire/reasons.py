@@ -1,7 +1,8 @@
 """Defines every reason why something is refused, withheld or missing, for the node, the sidecar and `safe`.
 
-Scripts and dashboards match on the codes, so a code never changes. docs/troubleshooting.md has a row for each, and also
-for the codes that only one program uses: the errors of `safe` itself, and the Events of SafeSecrets and canaries.
+Scripts and dashboards match on the codes, so a code never changes. Each has a row in docs/troubleshooting.md, or in
+docs/internals/codes.md if its message says enough. So do the codes that only one program uses: the errors of `safe`
+itself, and the Events of SafeSecrets and canaries.
 
 If only a rendered file does not fit into the volume of a running pod, the code is `render_failed`, not `no_space`.
 """

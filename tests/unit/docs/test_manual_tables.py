@@ -25,6 +25,7 @@ from ..statefulset.doctor import healthy
 
 DOCS = Path(__file__).parents[3] / "docs"
 VARIABLE = re.compile("SAFE_[A-Z_]*[A-Z]")
+CODE_PAGES = ("troubleshooting.md", "internals/codes.md")
 
 
 def names(page: str, title: str) -> list[str]:
@@ -37,6 +38,10 @@ def names(page: str, title: str) -> list[str]:
 def settings(title: str) -> list[str]:
     """The settings that users set, and those that the webhook and the manifests set."""
     return [*names("reference/settings.md", title), *names("internals/wiring.md", title)]
+
+
+def reason_rows() -> list[str]:
+    return [name for page in CODE_PAGES for name in names(page, "Reasons")]
 
 
 def text(module: ModuleType) -> str:
@@ -68,7 +73,7 @@ def codes_in(package: str) -> set[str]:
 
 def test_every_code_is_a_row() -> None:
     codes = {reason.code for reason in reasons.TABLE}
-    shown = names("troubleshooting.md", "Reasons")
+    shown = reason_rows()
     assert codes <= set(shown)
     others = {word for word in shown[: shown.index("safe doctor")] if word.islower()} - codes
     assert others == codes_in("statefulset") - codes, "the command line's own"
@@ -76,19 +81,19 @@ def test_every_code_is_a_row() -> None:
 
 
 def test_the_row_of_a_code_names_its_event() -> None:
-    page = (DOCS / "troubleshooting.md").read_text("utf-8")
+    page = "".join((DOCS / each).read_text("utf-8") for each in CODE_PAGES)
     for code, event in reasons.EVENTS.items():
         assert (f"\n| Event `{event}` |" if code == event else f"\n| `{code}`, Event `{event}` |") in page
 
 
 def test_the_row_of_a_denial_names_its_event() -> None:
-    assert {reasons.event(code) for code in reasons.REMEDIES} <= set(names("troubleshooting.md", "Reasons"))
+    assert {reasons.event(code) for code in reasons.REMEDIES} <= set(reason_rows())
 
 
 def test_every_reason_of_an_event_is_a_row() -> None:
     found = set(re.findall(r'"([A-Z][a-z]+(?:[A-Z][a-z]+)*)"', text(trouble))) - {"SecretMissing"}
     found |= set(re.findall(r'"(Deletion[A-Za-z]+)"', text(secrets))) | set(reasons.EVENTS.values())
-    assert {"NotInjected", "Stale", "DeletionRefused"} <= found <= set(names("troubleshooting.md", "Reasons"))
+    assert {"NotInjected", "Stale", "DeletionRefused"} <= found <= set(reason_rows())
 
 
 def doctor_checks(source: str) -> set[str]:
@@ -102,7 +107,7 @@ def test_every_check_of_the_doctor_is_a_row() -> None:
     found = {name for source in sources for name in doctor_checks(source)}
     # A name that reaches a finding in any other way shows when its check runs.
     found |= {each.check for each in (*findings.examine(healthy.facts()), *checks.skipped("any reason"))}
-    rows = {*names("troubleshooting.md", "Reasons"), *names("reference/doctor.md", "Checks")}
+    rows = {*reason_rows(), *names("internals/codes.md", "Checks")}
     assert {"quorum", "access", "images", "appliers", "egress"} <= found
     assert found - rows == set()
 
