@@ -14,7 +14,7 @@ from node.store.rules import TABLE, Action, Fate, Phase, Row
 
 from .search import BACKUP, CONFIRM, STATES, STEP, WAVE, Findings, search
 
-PAGE = Path(__file__).parents[3] / "docs" / "reference" / "rotation.md"
+PAGE = Path(__file__).parents[3] / "docs" / "internals" / "rare-cases.md"
 REPEAT_WITH_PAUSE = "apply the newest password with a pause"
 
 

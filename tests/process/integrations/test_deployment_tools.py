@@ -20,7 +20,7 @@ APPLY = "kubectl apply -f one.yaml"
 PRUNE = """kubectl create configmap other -n $NS --dry-run=client -o yaml | kubectl label --local -f - app=web -o yaml |
     kubectl apply -n $NS -f - --prune -l app=web --prune-allowlist raftsafe.io/v1alpha1/SafeSecret"""
 RECREATE_NAMESPACE = "kubectl delete namespace $NS; kubectl create namespace $NS; kubectl apply -f two.yaml"
-# Each action's row in git.md, its annotations, the commands before it, itself, and the value that it deploys.
+# Each action's row in rare-cases.md, its annotations, the commands before it, itself, and the value that it deploys.
 ACTIONS = {
     "replace": ("`kubectl replace --force`", {}, APPLY, "kubectl replace --force -f two.yaml", "two"),
     "prune-and-revert": ("pruning", {}, APPLY, f"{PRUNE}; {APPLY}", "one"),
@@ -52,7 +52,8 @@ def team(site, tmp_path):
 
 
 def is_kept_in_the_manual(row, policy):
-    rows = re.findall(r"^\| (.*) \| (kept|lost) \| (kept|lost) \|$", (ROOT / "docs/git.md").read_text("utf-8"), re.M)
+    page = (ROOT / "docs/internals/rare-cases.md").read_text("utf-8")
+    rows = re.findall(r"^\| (.*) \| (kept|lost) \| (kept|lost) \|$", page, re.M)
     ((with_delete, with_retain),) = (results for text, *results in rows if row.lower() in text.lower())
     return (with_retain if policy == "Retain" else with_delete) == "kept"
 

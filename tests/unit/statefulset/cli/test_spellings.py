@@ -65,7 +65,7 @@ def test_released_options_choices_and_variables_still_exist(release):
 def test_every_rename_is_tested_and_documented():
     renames = {(path, *pair) for path, command in COMMANDS.items() for pair in spellings.renames(command).items()}
     assert renames == {row[:3] for row in RENAMES}
-    page = (ROOT / "docs/upgrading.md").read_text()
+    page = (ROOT / "docs/internals/rare-cases.md").read_text()
     for _, old, new in renames:
         assert re.search(rf"`{old}`.* \| `{new}` \|", page), old
 
