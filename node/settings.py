@@ -1,7 +1,7 @@
 """Reads a node's settings from the environment, and validates them before anything starts.
 
 The defaults suit a pod with CPU limits. No other part of a node reads the environment. docs/reference/settings.md
-describes each setting.
+describes the settings that users change, and docs/internals/wiring.md those that the manifests set.
 
 A listen address without a host means all IPv4 and IPv6 addresses. If SAFE_AUDIT_FILE is moved, the node opens the path
 again.
