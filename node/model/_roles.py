@@ -8,7 +8,7 @@ Workloads are named as namespace/Kind/name.
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Final
 
@@ -78,11 +78,10 @@ def decide_roles(secret: str, workloads: Sequence[WorkloadFacts], chosen: str = 
     roles = {each.name: _by_itself(each) for each in workloads}
     restarted = set(with_role(roles, Role.FIRST_POD, Role.WHOLE_RESTART))
     holding = [each for each in workloads if each.holds and each.name in restarted]
-    own = [each for each in holding if _is_own(secret, each)]
-    best_check = combined(each.check for each in holding)
-    best_own_check = combined(each.check for each in own)
+    all_checks = {each.check for each in holding}
+    own_checks = {each.check for each in holding if _is_own(secret, each)}
     for each in holding:
-        if _has_useless_check(each.check, _is_own(secret, each), best_check, best_own_check):
+        if _has_useless_check(each.check, _is_own(secret, each), all_checks, own_checks):
             roles[each.name] = Assignment(Role.SKIPPED, CHECK_FAILS)
     candidates = [each for each in holding if roles[each.name].role is Role.FIRST_POD]
     if candidates and not chosen:
@@ -124,15 +123,18 @@ def _by_itself(workload: WorkloadFacts) -> Assignment:
     return Assignment(Role.FIRST_POD, workload.delay)
 
 
-def _has_useless_check(check: Check, is_own: bool, best: Check, best_own: Check) -> bool:
+def _has_useless_check(check: Check, is_own: bool, all_checks: Set[Check], own_checks: Set[Check]) -> bool:
     """Return whether a check could only undo a right value, while a better one can judge it.
 
     Without a better one, a failing check still judges: otherwise a wrong value would pass wherever nothing notices it.
-    No other team's check is better than the owner's, because it may not use the secret.
+    No other team's check is better than the owner's, because it may not use the secret. A check without a result counts
+    as better, since a workload loses its results whenever its pods are replaced.
     """
     if check is Check.REFUSED:
-        return (best_own if is_own else best) <= Check.FAILS
-    return check is Check.FAILS and not is_own and best_own is Check.PASSES
+        others = own_checks if is_own else all_checks
+        return others != {Check.REFUSED}
+    may_own_check_pass = Check.PASSES in own_checks or Check.UNKNOWN in own_checks
+    return check is Check.FAILS and not is_own and may_own_check_pass
 
 
 def _is_own(secret: str, workload: WorkloadFacts) -> bool:

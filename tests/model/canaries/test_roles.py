@@ -181,6 +181,17 @@ def test_a_check_that_no_value_can_pass_goes_last_and_is_named(name, check, wron
     assert wrong or site.record.skipped == ((other.full_name, "check_fails"),)
 
 
+@pytest.mark.parametrize(("name", "check"), [("shop/jobs", "refused"), ("guest/audit", "down")])
+def test_a_useless_check_goes_last_although_the_better_one_has_just_lost_its_pod(name, check):
+    site, web, _ = shop(1, kind="StatefulSet")
+    App(site, name, 1, check)
+    site.settle()
+    assert f"Deployment {name} gets the value last" in write(site, wrong=False)
+    web.remove(web.pods[0])
+    web.reconcile()
+    assert finish(site) == "passed"
+
+
 def test_a_canary_that_waits_for_a_user_commits_nothing():
     site, web, _ = shop(3, kind="StatefulSet")
     site.add_budget(web, allowed=0)

@@ -43,8 +43,10 @@ class Walk:
         self.step = 0
         self.may_lose_right_value = False
         """A lasting change has left a workload unable to try a value."""
+        self.holding = {}
+        """The workloads that had a check and replicas at the write, by secret."""
         self.changed_before_begin = set()
-        """The secrets whose canary had not begun when a workload's spec changed, although their put had returned."""
+        """The secrets whose canary had not begun when a workload's spec changed."""
         self.paused_at = {}
         self.quiet = None, 0
 
@@ -121,6 +123,7 @@ class Walk:
         request = requests.Put(fields={"value": b"two"}, canary=not is_marked)
         request = _always_canary.as_required(self.site.store.get(name), request)
         self.site.put(b"two", canary=request.canary, pause=pause, name=name)
+        self.holding[name] = [app for app in self.site.apps if app.check and app.spec["replicas"]]
         self.said[name] = self.site.advice(name, self._take_step)
         self.log(f"put {name}, wrong: {name in self.site.wrong}, paused: {pause}\n{self.said[name]}")
 
@@ -171,7 +174,7 @@ class Walk:
             self.may_lose_right_value |= event == "scale to zero" or app.kind == "StatefulSet" or "strategy" in app.spec
 
     def _note_change_of_spec(self):
-        for name in self.said:
+        for name in self.holding:
             record = self.site.store.get(name)
             if record.trying is not None and record.index == record.trying.index:
                 self.changed_before_begin.add(name)
@@ -204,7 +207,7 @@ class Walk:
             return [app for app in self.site.apps if app.check and match[3] in (None, app.name)]
         if "despite the hold" in said or "cannot spare a pod" in said:
             return []
-        return [app for app in self.site.apps if app.check]
+        return self.holding[name]
 
     def _check_hold(self, name):
         holders = self._is_promised(name)
