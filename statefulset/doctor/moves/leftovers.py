@@ -79,7 +79,10 @@ def still_needed(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Findin
         what = f"only a database or a Helm test needs a Secret that the store has too: {few(on_purpose)}"
     what += f" (still read from Kubernetes: {few(sorted(kept))})" if kept else ""
     limits = "; most live custom resources, and clients of the Kubernetes API, are not examined" if replaced else ""
-    yield Finding("references", "ok", what + limits, note=what if on_purpose or kept else "")
+    note = what if on_purpose or kept else ""
+    if replaced and not scene.manifests:
+        note = what + limits  # this is the proof that a move is complete
+    yield Finding("references", "ok", what + limits, note=note)
 
 
 def is_stored(scene: Scene, name: str) -> bool:

@@ -9,6 +9,7 @@ import pytest
 
 from statefulset.doctor.facts import Unknown
 from statefulset.doctor.finding import Finding
+from statefulset.doctor.findings import report
 from statefulset.doctor.moves import checks
 from statefulset.doctor.moves.scene import LiveSecret
 from statefulset.kube.secret_writers import Writer
@@ -58,6 +59,11 @@ CORRECT = {
 @pytest.mark.parametrize(("text", "more"), CORRECT.values(), ids=CORRECT)
 def test_correct_move_has_no_finding(text, more):
     assert problems(text, **more) == ""
+
+
+def test_report_shows_that_a_move_is_complete():
+    text = " ".join(report(examine(live=WEB), "here").split())
+    assert "ok references: no workload needs the replaced Secrets: shop/db" in text
 
 
 ON_TRIAL = {"state": "running", "version": 2, "before": 1}
