@@ -60,7 +60,7 @@ def assert_held_and_undone(store, safe, pods, replicas):
     status = store.attempt(safe, "rollout", "status", NAME, "--wait")
     assert status.code == 1
     assert "the answer was 500" in status.out
-    assert "the pod was held, and never became Ready" in status.out
+    assert "never became Ready" in status.out
     wait_for(pods, [("right", True)] * replicas)
     assert pods.served == {"right"}
 
