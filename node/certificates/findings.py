@@ -3,6 +3,9 @@
 A writer may lack the permission to read the secret. So messages name only fields and dates, and never a DNS name, a
 JSON member, or a position in a value.
 
+A write is warned about if a private key does not match its certificate, a chain is truncated or in the wrong order, a
+certificate has expired, a new certificate lacks DNS names that the previous one had, or valid JSON became invalid.
+
 These findings undo a canary: `key_mismatch`, unless the pair was only guessed; `pem_truncated`, unless the pair still
 loads and no intermediate certificate or key is lost; and `chain_order`, for `tls.crt` or if the order was right before.
 If the previous pair was usable, so do `not_loadable`, `pair_incomplete`, a certificate that is expired or becomes valid
