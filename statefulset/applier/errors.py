@@ -1,4 +1,4 @@
-"""Why a secret was not applied. docs/reference/appliers.md lists the codes.
+"""Why a secret was not applied. docs/internals/wiring.md lists the codes.
 
 A line contains no password, hash or user name from the secret. A line that starts with `warning:` does not fail the
 check. A failed check is answered with 409 for a conflict, 425 while MySQL has no room for a password, and 503
