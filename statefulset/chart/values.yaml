@@ -1,16 +1,18 @@
-# The number of store nodes. Three survive the loss of one, and five the loss of two.
+# The number of store nodes. Set it to 5 if the store must survive the loss of two store nodes at once.
 replicas: $replicas
 
-# By default, the chart uses the images that Chart.yaml names, or else those of the chart's version.
+# Leave these keys empty to use the images that Chart.yaml names, or else the images of the chart's version.
 image:
-  # Replaces the registry host. "mirror.example/team" gives mirror.example/team/raftsafe/node. Default: global.imageRegistry.
+  # Replaces the registry host. "mirror.example/team" gives mirror.example/team/raftsafe/node.
+  # If empty, global.imageRegistry applies.
   registry: ""
   # The tag of all images. Quote a tag such as "1.0", which YAML reads as the number 1. If the tag ends in @sha256:...,
   # that digest fits only one image, so name the other images in `images`.
   tag: ""
-  # Default: IfNotPresent.
+  # The pull policy of the store's containers, and of the containers that are injected into your pods. If empty, it is
+  # IfNotPresent. With Always, no pod that uses secrets can start while the registry is down.
   pullPolicy: ""
-# Complete image names, which override `image`. They stay the same in an upgrade.
+# Complete image names, which override `image`. If you set them, change them yourself at each upgrade.
 images:
   node: ""
   control: ""
@@ -27,19 +29,24 @@ storageSize: $storage_size
 # storageClass and storageSize are then ignored.
 ephemeral: $ephemeral
 
-# How long a Kubernetes node must be down or drained before its member is replaced, such as "90s" or "2h", or "off".
+# How long a Kubernetes node must be down or drained before the store node on it is replaced, such as "90s" or "2h".
+# Choose a time that is longer than your maintenance takes. "off" turns automatic replacement off.
 replaceAfter: $replace_after
 # The default limits of a namespace, such as "secrets=500,bytes=64Mi". If empty, there are no limits.
 # `safe quota` sets other limits for a single namespace.
 quota: $quota
-# Lets safe-control restart workloads that request it (raftsafe.io/notify: restart). It can then also evict pods. Admission policies keep it from changing what a pod runs.
+# Set this to true if any workload uses raftsafe.io/notify: restart. safe-control can then restart workloads and evict
+# pods in every namespace. Admission policies keep it from changing what a pod runs.
 restartWorkloads: $restart_workloads
-# Writes JSON into every file that Vault's annotations request. If false, only files named *.json get JSON.
+# Set this to true if your pods keep Vault's annotations, and your applications expect JSON in every file that those
+# annotations request. If false, only files named *.json get JSON.
 vaultJson: $vault_json
-# Requires create on safesecrets/value, besides get, to read or compare a value, so that a read-only role with a wildcard
-# reveals nothing. The role raftsafe-revealer has both. Turn it on once your own roles that read values have both too.
+# Set this to true so that a read-only role with a wildcard cannot read values. Reading or comparing a value then needs
+# both get and create on safesecrets/value. The role raftsafe-revealer has both verbs. First add create to any role of
+# your own that should read values.
 strictReveal: $strict_reveal
-# Delivers secrets only to tokens that are bound to a pod, so that the audit log always names one.
+# Set this to true if the audit log must name a pod for every delivery. The store then delivers secrets only to clients
+# whose token is bound to a pod.
 requirePodTokens: $require_pod_tokens
 # The port of safe-control's webhook. null means 10250, which private GKE clusters need. If safe-control runs on the
 # host network, use 9443, because the kubelet listens on 10250.
@@ -62,15 +69,17 @@ monitoring:
 # Installs into this namespace instead of the release's. Set it in a parent chart that has pods of its own: pods in the
 # store's namespace are not injected, and anyone who can create pods there can read the root key.
 namespaceOverride: ""
-# Whether the chart creates the namespace in namespaceOverride. The namespace is kept on uninstall.
+# Set this to false if the namespace in namespaceOverride already exists, or if another tool creates it. A namespace
+# that the chart has created is kept on uninstall.
 createNamespace: true
 
-# Metadata for every object. The labels are also added to pods.
+# Metadata for every object of the chart. The labels are also added to pods, but the annotations are not. To annotate
+# pods, use podAnnotations.
 commonLabels: {}
 commonAnnotations: {}
 
 # These apply to the pods of node, control and backup. You can also set them for one of the three, as in node.affinity.
-# There, affinity and priorityClassName replace the general value, and the other keys are merged with it.
+# An affinity or a priorityClassName that you set there replaces the general value. The other keys are merged with it.
 # The built-in anti-affinity and tolerations always remain.
 podLabels: {}
 podAnnotations: {}
@@ -82,17 +91,18 @@ affinity: {}
 # only if a pod uses it.
 priorityClassName: ""
 
-# The store's StatefulSet.
+# Settings that apply only to the store nodes. For example, set node.nodeSelector and node.tolerations to run the store
+# nodes on dedicated Kubernetes nodes.
 node:
-  # Metadata of the workload object itself, not of its pods.
+  # Metadata of the StatefulSet itself. For its pods, use node.podLabels and node.podAnnotations.
   labels: {}
   annotations: {}
   # Replaces the built-in constraints, which prefer different zones. Each needs a labelSelector: see docs/operating.md.
   topologySpreadConstraints: []
   # Resources, variables and mounts apply to each of raftsafe's containers. Resources are merged with the defaults.
   # If a request would then exceed its limit, the default is adjusted to fit your value.
-  # Avoid a CPU limit for nodes, because throttling delays heartbeats. A
-  # variable replaces a built-in one of the same name.
+  # Avoid a CPU limit for store nodes, because throttling delays heartbeats.
+  # A variable replaces a built-in variable of the same name.
   resources: {}
   extraEnv: []
   extraVolumeMounts: []
@@ -101,17 +111,19 @@ node:
   extraInitContainers: []
   extraContainers: []
 
-# The webhook and controller. Takes the same keys as node.
+# Settings that apply only to safe-control, which runs the webhook and the controller. It takes the same keys as node.
 control: {}
 
-# A CronJob that takes a backup and verifies it. Also takes the same keys as node.
+# Settings of the CronJob that takes and verifies backups, which also takes the same keys as node. Run
+# `safe backup keygen` before the first backup, or the Job fails.
 backup:
   # A cron schedule, such as "17 3 * * *" for each night. If empty, no backups are taken, and the other keys of
   # backup are ignored.
   schedule: $backup
   # The schedule's time zone, such as Europe/Oslo. If empty, the control plane's time zone applies.
   timeZone: $backup_time_zone
-  # The number of backups to keep.
+  # How many of the newest backups stay on the backup volume. The volume needs room for one more, because the oldest
+  # backup is removed only after the new one is written.
   keep: $backup_keep
   # StorageClass and size of the backup volume. Choose storage that is separate from the nodes'.
   storageClass: $backup_class
