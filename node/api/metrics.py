@@ -3,7 +3,8 @@
 No label names a secret, a workload or a user, and each label has only a few values. All values are constants, except
 those of `secret_namespace`, which names the largest namespaces and those near a limit.
 
-docs/reference/metrics.md lists the metrics, and is generated from their descriptions here.
+docs/internals/metrics.md lists all metrics, and is generated from their descriptions here. docs/reference/metrics.md
+says how to read those that an operator graphs.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ class Metrics(Collector):
             ("disk_trouble", "whether files are missing or the volume is not writable", bool(status.disk.trouble)),
             ("erasing", "whether the volume may still contain a purged value or a retired key", status.disk.erasing),
             ("clock_correction_seconds", "correction that this node adds to its host's clock", correction_ms / 1000),
-            ("term", "current Raft term", status.term),
+            ("term", "current Raft term, which rises with each leader election", status.term),
             ("commit_index", "last index known to be committed", status.commit_index),
             ("applied_index", "last index applied on this node", status.applied),
             ("last_index", "last index in this node's log", status.last_index),
@@ -123,9 +124,9 @@ class Metrics(Collector):
             ),
             ("snapshot_failing", "whether the last snapshot failed", bool(disk.snapshot_error)),
             ("volume_full", "whether only the reserve is left on the volume", disk.full),
-            ("volume_bytes", "size of the volume", disk.volume_bytes),
+            ("volume_bytes", "capacity of the file system that holds the data directory", disk.volume_bytes),
             ("volume_free_bytes", "free space on the volume, excluding the reserve", disk.free_bytes),
-            ("volume_needed_bytes", "volume size that holds the store with room to grow", disk.needed_bytes),
+            ("volume_needed_bytes", "2.5 times the snapshot, plus room for the log and other files", disk.needed_bytes),
         ):
             yield _unlabeled_gauge(name, help_, value)
 
@@ -140,9 +141,12 @@ class Metrics(Collector):
         yield _unlabeled_gauge(
             "stored_secrets", "number of secrets, including deleted ones until they are purged", store.stored_secrets
         )
-        yield _unlabeled_gauge("stored_bytes", "total size of all versions of all secrets", store.stored_bytes)
+        help_ = "bytes of encrypted values, field names and grants, including old versions and deleted secrets"
+        yield _unlabeled_gauge("stored_bytes", help_, store.stored_bytes)
         yield _unlabeled_gauge(
-            "stored_bytes_limit", "maximum total size of all versions of all secrets", store.limits.stored_bytes
+            "stored_bytes_limit",
+            "stored bytes above which writes that add data are rejected",
+            store.limits.stored_bytes,
         )
         canaries = store.canaries()
         waves = [record.trying.wave for record in canaries if record.trying is not None]
@@ -276,7 +280,7 @@ class Metrics(Collector):
         )
         yield _gauge(
             "delivery_now",
-            "current state of the delivery listener",
+            "open connections, subscribed sidecars, pending TLS handshakes, and secrets that cannot be decrypted",
             ("what",),
             (((name,), float(stats[name])) for name in DELIVERY_GAUGES if name in stats),
         )
@@ -299,7 +303,7 @@ def _audit_metrics() -> Iterable[Metric]:
     yield _gauge(
         "audit_queued_characters", "characters waiting to be written to the audit log", ("to",), samples("queued")
     )
-    yield _gauge("audit_stuck", "1 if audit lines are not being written", ("to",), samples("stuck"))
+    yield _gauge("audit_stuck", "whether writing the audit log is stuck", ("to",), samples("stuck"))
 
 
 def _read_authorities(folder: Path) -> Iterable[tuple[str, x509.Certificate]]:

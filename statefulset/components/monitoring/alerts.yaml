@@ -22,8 +22,8 @@ spec:
           for: 1m
           labels: {severity: critical}
           annotations:
-            summary: The store in {{ $labels.namespace }} has no quorum, or none of its nodes can be scraped.
-            remedy: Run safe --store-namespace {{ $labels.namespace }} doctor. Writes fail until a majority is back. If the store is healthy, check the targets in Prometheus.
+            summary: The store in {{ $labels.namespace }} has no quorum, or none of its nodes can be scraped. Without a quorum, writes fail.
+            remedy: Get a majority of the store's pods running again, and keep their volumes. safe --store-namespace {{ $labels.namespace }} doctor shows what the pods are waiting for. If the store is healthy, check the targets in Prometheus.
         # A follower with a quorum is in contact with a leader, even if Prometheus cannot scrape that leader.
         - alert: RaftsafeNoLeader
           expr: sum by (namespace) (raftsafe_leader) == 0 unless max by (namespace) (raftsafe_quorum) == 1
@@ -31,7 +31,7 @@ spec:
           labels: {severity: critical}
           annotations:
             summary: The store in {{ $labels.namespace }} has no leader. Writes fail, but delivery continues.
-            remedy: Run safe --store-namespace {{ $labels.namespace }} status, and check the nodes' logs for failed elections.
+            remedy: Check that the store's pods can reach each other on port 8300, and that their disks are not stalling. safe --store-namespace {{ $labels.namespace }} status shows the state of each pod.
         # Needs kube-state-metrics. It also fires if the Deployment is deleted.
         - alert: RaftsafeControlDown
           expr: >-
@@ -42,14 +42,14 @@ spec:
           labels: {severity: critical}
           annotations:
             summary: safe-control in {{ $labels.namespace }} has no available replica. Pods that request secrets cannot be created.
-            remedy: Run safe --store-namespace {{ $labels.namespace }} doctor, or kubectl -n {{ $labels.namespace }} describe deployment safe-control.
+            remedy: Postpone deployments and drains, because evicted pods that use secrets would not be replaced. To see why safe-control is down, run kubectl -n {{ $labels.namespace }} describe deployment safe-control.
         - alert: RaftsafeNodeDown
           expr: up{job="safe-admin"} == 0
           for: 5m
           labels: {severity: warning}
           annotations:
             summary: "{{ $labels.namespace }}/{{ $labels.pod }} cannot be scraped. Another failure may cost the quorum."
-            remedy: Run safe --store-namespace {{ $labels.namespace }} doctor, or kubectl -n {{ $labels.namespace }} describe pod {{ $labels.pod }}.
+            remedy: Do not restart or drain the store's other pods until this pod is back. To see why it is down, run kubectl -n {{ $labels.namespace }} describe pod {{ $labels.pod }}.
         # A pod that is Terminating, Pending or deleted has no `up` that could be 0. Each pod gets its own five minutes,
         # so the gaps of a rolling update do not add up. A target that stays down is left to RaftsafeNodeDown.
         - alert: RaftsafeMemberMissing
@@ -61,7 +61,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: The store in {{ $labels.namespace }} has no running pod for {{ $value }} of its voters. Another failure may cost the quorum.
-            remedy: safe --store-namespace {{ $labels.namespace }} doctor names the member, and says when safe-control will replace it or why it cannot.
+            remedy: Bring the pod's Kubernetes node back, or provide a free Kubernetes node for a replacement. safe --store-namespace {{ $labels.namespace }} doctor says when safe-control will replace the member, or why it cannot.
         # Needs kube-state-metrics. A Kubernetes node counts as free if it is Ready and has no taint and no member.
         - alert: RaftsafeVotersShareMachine
           expr: |-
@@ -81,28 +81,28 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: "{{ $value }} voters in {{ $labels.namespace }} share the Kubernetes node {{ $labels.node }} while another is free."
-            remedy: Losing that node may cost the quorum. safe --store-namespace {{ $labels.namespace }} doctor names the member to move with safe replace.
+            remedy: Move one of these voters with safe replace, because losing that node may cost the quorum. safe --store-namespace {{ $labels.namespace }} doctor prints the command.
         - alert: RaftsafeZoneHoldsMajority
           expr: max by (namespace) (raftsafe_zone_majority) == 1
           for: 15m
           labels: {severity: warning}
           annotations:
             summary: One zone holds a majority of the voters in {{ $labels.namespace }} while another zone is available.
-            remedy: Losing that zone would cost the quorum. safe --store-namespace {{ $labels.namespace }} doctor names the member to move with safe replace.
+            remedy: Move one of that zone's voters with safe replace, because losing the zone would cost the quorum. safe --store-namespace {{ $labels.namespace }} doctor prints the command.
         - alert: RaftsafeNodeNotReady
           expr: raftsafe_ready == 0
           for: 10m
           labels: {severity: warning}
           annotations:
             summary: "{{ $labels.namespace }}/{{ $labels.pod }} is not ready. It has not joined, has not caught up, or has a slow disk."
-            remedy: Run safe --store-namespace {{ $labels.namespace }} doctor.
+            remedy: Check the pod's log, its disk and its connection to the store's other pods. Do not restart those pods meanwhile. If the pod's volume is lost, run safe --store-namespace {{ $labels.namespace }} replace {{ $labels.pod }}.
         - alert: RaftsafeDiskSlow
           expr: raftsafe_disk_ok == 0
           for: 2m
           labels: {severity: critical}
           annotations:
             summary: Disk writes on {{ $labels.namespace }}/{{ $labels.pod }} are stalling.
-            remedy: Check the volume and its Kubernetes node. The store keeps working while a majority is healthy.
+            remedy: Check the volume and its Kubernetes node. If the disks of most store nodes are slow, writes fail. In that case, raise SAFE_DISK_STALL until you have faster storage.
         - alert: RaftsafeFilesGone
           expr: >-
             (raftsafe_disk_trouble == 1 unless raftsafe_disk_repairing == 1)
@@ -110,14 +110,14 @@ spec:
           labels: {severity: critical}
           annotations:
             summary: Files of {{ $labels.namespace }}/{{ $labels.pod }} were deleted while it was running, or its volume is not writable.
-            remedy: Run safe --store-namespace {{ $labels.namespace }} doctor. Do not restart the pod until it has rewritten the files.
+            remedy: Do not restart the pod until safe --store-namespace {{ $labels.namespace }} doctor says that the files were rewritten. Remount the volume if it is read-only. Otherwise, find and stop whatever deletes the files.
         - alert: RaftsafeVolumesFull
           expr: 2 * sum by (namespace) (raftsafe_volume_full) >= max by (namespace) (raftsafe_voters > 0)
           for: 2m
           labels: {severity: critical}
           annotations:
             summary: Too many volumes in {{ $labels.namespace }} are full. Writes are rejected, except revoke, delete and purge.
-            remedy: safe --store-namespace {{ $labels.namespace }} doctor reports the size needed. Writes resume automatically when there is space.
+            remedy: Expand the store's PVCs to the size that safe --store-namespace {{ $labels.namespace }} doctor reports, or free space with safe purge. Deleting a secret frees no space. Writes resume by themselves.
         - alert: RaftsafeVolumeTooSmall
           expr: raftsafe_volume_needed_bytes > raftsafe_volume_bytes
           for: 10m
@@ -131,7 +131,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: Snapshots are failing on {{ $labels.namespace }}/{{ $labels.pod }}. Its log grows, and purged values stay on its volume.
-            remedy: safe --store-namespace {{ $labels.namespace }} doctor shows the cause.
+            remedy: Run safe --store-namespace {{ $labels.namespace }} doctor to see the error. If the volume lacks space, expand its PVC. The pod retries the snapshot by itself.
         - alert: RaftsafeDiskDamage
           expr: >-
             raftsafe_disk_repairing == 1 or raftsafe_set_aside_bytes > 0
@@ -139,7 +139,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: "{{ $labels.namespace }}/{{ $labels.pod }} found corrupted data on its volume in the last day. Repair is automatic."
-            remedy: safe --store-namespace {{ $labels.namespace }} doctor shows whether the repair is complete. Check the disk.
+            remedy: Do not restart the store's other pods until safe --store-namespace {{ $labels.namespace }} doctor says that the damage is repaired. If the alert fires again, replace the disk.
         - alert: RaftsafeNodeBehind
           expr: >-
             max by (namespace) (raftsafe_commit_index) - on (namespace) group_right () raftsafe_applied_index > 10000
@@ -147,67 +147,67 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: "{{ $labels.namespace }}/{{ $labels.pod }} is {{ $value }} log entries behind."
-            remedy: Check its disk and network. Its sidecars receive new versions late.
+            remedy: Check the pod's disk and its network connection to the leader. Until the pod has caught up, its sidecars receive new versions late.
         - alert: RaftsafeLearnerStays
           expr: max by (namespace) (raftsafe_learners) > 0
           for: 30m
           labels: {severity: warning}
           annotations:
             summary: A member in {{ $labels.namespace }} has been joining or leaving for 30 minutes.
-            remedy: Run safe --store-namespace {{ $labels.namespace }} doctor, and check that its pod is running.
+            remedy: Find the member with safe --store-namespace {{ $labels.namespace }} status. Check that its pod is running, and that it can reach the store's other pods on port 8300.
         - alert: RaftsafeElections
           expr: max by (namespace) (changes(raftsafe_term[15m])) > 5
           labels: {severity: warning}
           annotations:
             summary: The store in {{ $labels.namespace }} held {{ $value }} leader elections in 15 minutes.
-            remedy: Heartbeats are arriving late. Check the network, the disks and CPU contention.
+            remedy: Remove any CPU limit from the store's pods, and check their disks and network. If the network between them is slow, raise SAFE_ELECTION.
         - alert: RaftsafeRefusals
           expr: sum by (namespace, event, code) (rate(raftsafe_refusals_total[10m])) > 1
           for: 15m
           labels: {severity: warning}
           annotations:
             summary: The store in {{ $labels.namespace }} rejects {{ $value | humanize }} requests per second ({{ $labels.event }} {{ $labels.code }}).
-            remedy: The audit log shows who is rejected. For a workload, safe explain NAMESPACE/SERVICEACCOUNT shows why.
+            remedy: Find the caller in the audit log, and correct its token or permissions, or stop it. For a workload, safe explain NAMESPACE/SERVICEACCOUNT shows which secrets it may get.
         - alert: RaftsafeCanaryUndone
           expr: max by (namespace) (raftsafe_canaries{state="undone"}) > 0
           labels: {severity: warning}
           annotations:
             summary: The canaries of {{ $value }} secrets in the store in {{ $labels.namespace }} were undone. Pods have the previous values.
-            remedy: safe list shows which, and safe get NAME shows why. Write a new value, or run safe rollback NAME.
+            remedy: Keep the previous values valid at their providers. Find the secrets with safe list, and read the cause with safe get NAME. Then write a corrected value, or run safe rollback NAME.
         - alert: RaftsafeRotationFailed
           expr: max by (namespace) (raftsafe_rotations{state="failed"}) > 0
           labels: {severity: warning}
           annotations:
             summary: The rotation of {{ $value }} secrets in the store in {{ $labels.namespace }} has failed. Pods keep the old values.
-            remedy: safe doctor shows which and why. Correct the cause, then run safe rotate NAME.
+            remedy: Run safe doctor to see which secrets failed, and why. Correct the cause, and then run safe rotate NAME.
         - alert: RaftsafeRotationOverdue
           expr: max by (namespace) (raftsafe_rotations{state="overdue"}) > 0
           for: 5m
           labels: {severity: warning}
           annotations:
             summary: The rotation of {{ $value }} secrets in the store in {{ $labels.namespace }} is overdue.
-            remedy: safe doctor names what it waits for. Repair or delete those pods.
+            remedy: Repair or delete the pods that the rotation is waiting for. To find those pods, run safe doctor.
         - alert: RaftsafeLoginsAtRisk
           expr: max by (namespace) (raftsafe_logins_at_risk) > 0
           for: 10m
           labels: {severity: warning}
           annotations:
             summary: The rotation of {{ $value }} secrets in the store in {{ $labels.namespace }} may end logins that are still in use.
-            remedy: safe doctor names the pods and fields. Set raftsafe.io/notify on the pods, and build connection URLs in the pod.
+            remedy: Set raftsafe.io/notify on the pods that use the login. If a field contains a connection URL, build that URL in the pod instead. safe doctor names the pods and fields.
         - alert: RaftsafeApplierFailing
           expr: sum by (namespace) (raftsafe_appliers_failing) > 0
           for: 2m
           labels: {severity: warning}
           annotations:
             summary: The applier of {{ $value }} secrets in the store in {{ $labels.namespace }} fails, so a database may refuse the current login or accept a retired one.
-            remedy: safe doctor names the pod, whose log has the cause.
+            remedy: Find the applier's pod with safe doctor, and apply the remedy in that pod's log. Do not force the rotation, because pods could get a password that does not work.
         - alert: RaftsafeSecretExpires
           expr: max by (namespace, kind) (sum without (state) (raftsafe_expiries)) > 0
           for: 2m
           labels: {severity: warning}
           annotations:
             summary: The {{ $labels.kind }} of {{ $value }} secrets in the store in {{ $labels.namespace }} ends soon or has ended.
-            remedy: safe doctor shows which and when. Put new values, or delete the secrets that are no longer used.
+            remedy: Write new values, or delete the secrets that are no longer used. safe doctor lists the secrets and their expiry times.
         - alert: RaftsafeNoBackup
           expr: max by (namespace) (raftsafe_backup_made_timestamp_seconds) == 0
           for: 1h
@@ -221,7 +221,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: The latest verified backup of the store in {{ $labels.namespace }} is {{ $value | humanizeDuration }} old.
-            remedy: Run kubectl -n {{ $labels.namespace }} get jobs,pods -l app.kubernetes.io/component=backup.
+            remedy: Take a backup now with safe --store-namespace {{ $labels.namespace }} backup save FILE --verify. Then read the log of the failed backup Job, which you can find with kubectl -n {{ $labels.namespace }} get jobs,pods -l app.kubernetes.io/component=backup.
         - alert: RaftsafeStoreFull
           expr: >-
             max by (namespace) (raftsafe_stored_bytes / raftsafe_stored_bytes_limit) > 0.8
@@ -249,7 +249,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: The {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{ $labels.pod }} expires in {{ $value | humanizeDuration }}.
-            remedy: The pod's log shows why renewal failed. A CA is renewed a year before it expires.
+            remedy: Automatic renewal has failed, so correct the cause that the pod's log gives. If a node certificate is still not renewed, delete the pod.
         - alert: RaftsafeWritesSlow
           expr: >-
             histogram_quantile(0.99, sum by (namespace, le) (rate(raftsafe_write_seconds_bucket[10m]))) > 1
@@ -257,7 +257,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: The p99 write latency of the store in {{ $labels.namespace }} is {{ $value | humanizeDuration }}.
-            remedy: Compare raftsafe_sync_seconds across the nodes. A write waits for the disks of a majority.
+            remedy: Compare raftsafe_sync_seconds across the store's pods. If most of their disks are slow, move to a faster StorageClass. Otherwise, check the pods' CPU and network.
         - alert: RaftsafeDeliverySlow
           expr: >-
             histogram_quantile(0.99, sum by (namespace, le) (rate(raftsafe_delivery_seconds_bucket[10m]))) > 5
@@ -265,25 +265,25 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: The p99 delivery latency of the store in {{ $labels.namespace }} is {{ $value | humanizeDuration }}.
-            remedy: safe rollout status NAMESPACE/NAME lists the slow pods. They may be short of CPU.
+            remedy: After a write, find the slow pods with safe rollout status NAMESPACE/NAME. Raise their sidecars' CPU request with the annotation raftsafe.io/resources. If all pods are slow, raise the store nodes' CPU request instead.
         - alert: RaftsafeKmsUnavailable
           expr: raftsafe_kms_healthy == 0 and raftsafe_kms_enabled == 1
           for: 3m
           labels: {severity: critical}
           annotations:
             summary: "{{ $labels.namespace }}/{{ $labels.pod }} cannot use its KMS. The store works, but a new pod cannot start."
-            remedy: Do not restart the store's pods. safe doctor gives the plugin's error.
+            remedy: Do not restart the store's pods. Restore the plugin's access to the KMS key. safe doctor gives the plugin's error.
         - alert: RaftsafeCannotRestart
           expr: max by (namespace) (raftsafe_restart_trouble) == 1
           for: 2m
           labels: {severity: critical}
           annotations:
-            summary: The store in {{ $labels.namespace }} could not start again. Its keys or its volumes may be available only to its running pods.
-            remedy: Do not restart the store's pods. safe --store-namespace {{ $labels.namespace }} doctor shows what is missing, and how to keep it.
+            summary: The store in {{ $labels.namespace }} is running, but would not survive a restart. New pods would lack its keys, or most of its volumes.
+            remedy: Do not restart the store's pods. Take a backup with safe --store-namespace {{ $labels.namespace }} backup save FILE --verify. Then run safe --store-namespace {{ $labels.namespace }} doctor, and follow its steps to repair the keys or the volumes.
         - alert: RaftsafeAuditNotWritten
           expr: raftsafe_audit_stuck == 1 or increase(raftsafe_audit_dropped_total[15m]) > 0
           for: 1m
           labels: {severity: critical}
           annotations:
             summary: "{{ $labels.namespace }}/{{ $labels.pod }} cannot write its audit log ({{ $labels.to }})."
-            remedy: Check the log collector and the free space on the volume. Lines are dropped when the queue is full.
+            remedy: Check the container runtime's logging on that Kubernetes node, and the free space on the disk that holds the log. Requests are still served, so their audit lines are lost once the queue is full.

@@ -183,7 +183,7 @@ tests:
           - exp_labels: {severity: warning, namespace: raftsafe, node: m1}
             exp_annotations:
               summary: 2 voters in raftsafe share the Kubernetes node m1 while another is free.
-              remedy: Losing that node may cost the quorum. safe --store-namespace raftsafe doctor names the member to move with safe replace.
+              remedy: Move one of these voters with safe replace, because losing that node may cost the quorum. safe --store-namespace raftsafe doctor prints the command.
 
   - name: a zone holds a majority from minute 10 until it is repaired in minute 40
     interval: 1m
@@ -198,7 +198,7 @@ tests:
           - exp_labels: {severity: warning, namespace: raftsafe}
             exp_annotations:
               summary: One zone holds a majority of the voters in raftsafe while another zone is available.
-              remedy: Losing that zone would cost the quorum. safe --store-namespace raftsafe doctor names the member to move with safe replace.
+              remedy: Move one of that zone's voters with safe replace, because losing the zone would cost the quorum. safe --store-namespace raftsafe doctor prints the command.
       - {alertname: RaftsafeZoneHoldsMajority, eval_time: 45m}
 
   - name: one full volume of three and a repair wake nobody
@@ -333,4 +333,4 @@ tests:
           - exp_labels: {severity: warning, namespace: old}
             exp_annotations:
               summary: The latest verified backup of the store in old is 2d 2h 0m 0s old.
-              remedy: Run kubectl -n old get jobs,pods -l app.kubernetes.io/component=backup.
+              remedy: Take a backup now with safe --store-namespace old backup save FILE --verify. Then read the log of the failed backup Job, which you can find with kubectl -n old get jobs,pods -l app.kubernetes.io/component=backup.

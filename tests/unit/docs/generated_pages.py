@@ -21,7 +21,7 @@ from statefulset.chart.write import write
 
 from ..node.api.rig import Node
 
-REFERENCE = Path(__file__).parents[3] / "docs" / "reference"
+DOCS = Path(__file__).parents[3] / "docs"
 COMMAND = "python -m tests.unit.docs.generated_pages"
 WORKLOADS = ("node", "control", "backup")
 CONSTANT_LABELS = ("state", "kind", "wave")
@@ -45,17 +45,76 @@ their defaults. The chart rejects unknown keys, but accepts `global` and `enable
 METRICS = """\
 # Metrics
 
+<!-- Generated from READINGS in tests/unit/docs/generated_pages.py. Edit that, and run: {command} -->
+
+[Scrape each store node](../operating.md#monitoring) at `/metrics` on port 8500. Sidecars and `safe-control` have no
+metrics. This page has the metrics that are worth a graph, or a threshold of your own. The [alerts](alerts.md) already
+watch for failures, and [All metrics](../internals/metrics.md) lists every metric with its type and labels.
+
+| Metric | How to read it |
+|---|---|
+{rows}
+"""
+READINGS = {
+    ("quorum", "ready"): (
+        "Each is 1 on a healthy store node. Before you drain a Kubernetes node that runs a store node, check that both "
+        "are 1 on all store nodes."
+    ),
+    ("write_seconds", "sync_seconds"): (
+        "These histograms show how long a write takes, and how long one store node takes to sync its disk. If both rise "
+        "together, you need faster storage. If only the write time rises, check the store nodes' CPU and network."
+    ),
+    ("delivery_seconds",): (
+        "This histogram shows how long a change takes to reach a pod's files, which is usually less than a second. The "
+        "included alert fires when the 99th percentile exceeds 5 s. If your applications need changes sooner, set a "
+        "lower threshold."
+    ),
+    ("delivery_now",): (
+        'Sum the series with `what="subscribers"` over all store nodes to count the connected pods. Use that number to '
+        "[size the store nodes' memory](../operating.md#sizing)."
+    ),
+    ("stored_bytes", "stored_bytes_limit", "stored_secrets", "secrets_limit"): (
+        "Divide the bytes and the number of secrets by their limits to see how full the store is. Every store node "
+        "reports the whole store, so use `max` rather than `sum`. Deleted secrets count until you purge them. Larger "
+        "volumes do not raise these limits."
+    ),
+    ("volume_needed_bytes", "volume_bytes"): (
+        "Expand a store node's PVC before the needed size reaches the volume's size. Do not go by the volume's free "
+        "space, because a snapshot briefly needs room for another copy of the data."
+    ),
+    ("namespace_used", "namespace_limit"): (
+        "Graph these by `secret_namespace` and `resource` to see which team needs a larger "
+        f"[quota](../access.md#quotas). They cover only the {quotas.LARGEST_NAMESPACES} largest namespaces, and the "
+        f"{quotas.FULLEST_NAMESPACES} that are nearest to their quota. For any other namespace, run `safe quota list`."
+    ),
+    ("backup_made_timestamp_seconds",): (
+        "Subtract this from `time()` to get the age of the newest verified backup. The value is 0 if there is no such "
+        "backup. The included alert waits two days, so add your own if you cannot afford to lose two days of changes."
+    ),
+    ("canaries_paused",): (
+        "A paused canary waits without a time limit, and no included alert reports it. If your pipelines use `--pause`, "
+        "alert when this number stays above 0 for longer than a deployment takes."
+    ),
+    ("key_made_timestamp_seconds",): (
+        "Subtract this from `time()` to get the age of each of the store's keys. No included alert watches that age. If "
+        "your policy limits it, add an alert that reminds you to [rotate the key](../keys.md)."
+    ),
+    ("refusals_total",): (
+        "Graph the rate of rejected requests by [`code`](../troubleshooting.md#reasons). The included alert needs more "
+        "than one rejection a second, so set a lower threshold if you want to notice a single misconfigured client."
+    ),
+}
+"""The metrics that an operator graphs, without their prefix, and how to read them."""
+ALL_METRICS = """\
+# All metrics
+
 <!-- Generated from node/api/metrics.py and the alert rules. Edit those, and run: {command} -->
 
-Each store node serves these metrics at `/metrics` on port 8500, to a client
-[with a token](../operating.md#monitoring). Sidecars and `safe-control` have no metrics. If a description starts with
-"whether", the metric is 1 for yes and 0 for no. The `raftsafe_kms_` metrics exist only with a
-[KMS plugin](../kms.md).
+Each store node serves these metrics. [Metrics](../reference/metrics.md) says which of them are worth a graph, and how
+to read those. If a description starts with "whether", the metric is 1 for yes and 0 for no. The `raftsafe_kms_` metrics
+exist only with a [KMS plugin](../kms.md). No label names a secret, a pod or a user.
 
-No label names a secret, a pod or a user. Metrics with the label `secret_namespace` are reported only for the
-{largest} largest namespaces, and for the {fullest} that are nearest to their [quota](../access.md#quotas).
-
-| Metric | Type | Labels | Meaning | Used by the [alerts](alerts.md) |
+| Metric | Type | Labels | Meaning | Used by the [alerts](../reference/alerts.md) |
 |---|---|---|---|---|
 {rows}
 """
@@ -72,8 +131,9 @@ for the numbers and names in a firing alert. [How it works](../how-it-works.md) 
 |---|---|---|---|
 {rows}
 
-`RaftsafeControlDown` and `RaftsafeVotersShareMachine` require kube-state-metrics. When `RaftsafeVotersShareMachine`
-looks for a free Kubernetes node, it ignores tolerations, node selectors and affinity. `safe doctor` considers them.
+Install kube-state-metrics, or `RaftsafeControlDown` and `RaftsafeVotersShareMachine` never fire. The second of these
+alerts ignores tolerations, node selectors and affinity, so it may count a Kubernetes node that the store cannot use as
+free. Move a voter only if `safe doctor` also tells you to.
 """
 PLACEHOLDERS = {
     r"\{\{ range .*\{\{ end \}\}": " NAMESPACES.",
@@ -170,24 +230,33 @@ def alerts() -> str:
     return ALERTS.format(command=COMMAND, rows="\n".join(rows))
 
 
+def exported_name(family: Metric) -> str:
+    return family.name + ("_total" if family.type == "counter" else "")
+
+
 def metrics() -> str:
+    rows = (f"| {code((f'raftsafe_{name}' for name in names), '<br>')} | {text} |" for names, text in READINGS.items())
+    return METRICS.format(command=COMMAND, rows="\n".join(rows))
+
+
+def all_metrics() -> str:
     expressions = {rule["alert"]: rule["expr"] for rule in alert_rules()}
     rows = []
     for family in families():
-        name = family.name + ("_total" if family.type == "counter" else "")
+        name = exported_name(family)
         users = [alert for alert, text in expressions.items() if re.search(rf"\b{name}(_bucket)?\b", text)]
         meaning = family.documentation[0].upper() + family.documentation[1:]
         rows.append(f"| `{name}` | {family.type} | {', '.join(described_labels(family))} | {meaning} | {code(users)} |")
-    return METRICS.format(
-        command=COMMAND,
-        rows="\n".join(sorted(rows)),
-        largest=quotas.LARGEST_NAMESPACES,
-        fullest=quotas.FULLEST_NAMESPACES,
-    )
+    return ALL_METRICS.format(command=COMMAND, rows="\n".join(sorted(rows)))
 
 
-PAGES: dict[str, Callable[[], str]] = {"alerts.md": alerts, "helm-values.md": helm_values, "metrics.md": metrics}
+PAGES: dict[str, Callable[[], str]] = {
+    "reference/alerts.md": alerts,
+    "reference/helm-values.md": helm_values,
+    "reference/metrics.md": metrics,
+    "internals/metrics.md": all_metrics,
+}
 
 if __name__ == "__main__":
     for page, generate in PAGES.items():
-        (REFERENCE / page).write_text(generate(), "utf-8")
+        (DOCS / page).write_text(generate(), "utf-8")

@@ -8,20 +8,24 @@ import pytest
 
 from statefulset.chart.schema import SCHEMA
 
-from .generated_pages import COMMAND, PAGES, REFERENCE, WORKLOADS, commented_keys
+from .generated_pages import COMMAND, DOCS, PAGES, READINGS, WORKLOADS, commented_keys, exported_name, families
 
 
 @pytest.mark.parametrize("page", PAGES)
 def test_a_generated_page_is_current(page: str) -> None:
-    assert (REFERENCE / page).read_text("utf-8") == PAGES[page](), f"docs/reference/{page} is stale; run: {COMMAND}"
+    assert (DOCS / page).read_text("utf-8") == PAGES[page](), f"docs/{page} is stale; run: {COMMAND}"
 
 
 def test_the_alerts_page_has_no_template_expression() -> None:
-    assert re.findall(r"\{\{.*", (REFERENCE / "alerts.md").read_text("utf-8")) == []
+    assert re.findall(r"\{\{.*", (DOCS / "reference/alerts.md").read_text("utf-8")) == []
+
+
+def test_the_metrics_for_operators_are_exported() -> None:
+    assert {f"raftsafe_{name}" for names in READINGS for name in names} <= set(map(exported_name, families()))
 
 
 def test_every_value_that_the_chart_accepts_is_on_its_page() -> None:
-    shown = set(re.findall(r"`([\w.]+)[:`]", (REFERENCE / "helm-values.md").read_text("utf-8")))
+    shown = set(re.findall(r"`([\w.]+)[:`]", (DOCS / "reference/helm-values.md").read_text("utf-8")))
     shown |= {f"{workload}.{key}" for workload in WORKLOADS for key in shown}
     accepted = {
         f"{key}.{child}".rstrip(".")
