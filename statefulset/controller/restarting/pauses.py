@@ -6,7 +6,8 @@ doubles each time.
 A canary, a rotation step and a change that waits for its applier are *paced*: the next one starts only when the pods
 have the previous one. Each paced version may skip the pause once, and so may a rotation without overlap.
 
-So may a rollback. Nothing paces those, so only a few in a row do.
+So may a rollback, and a write with `--no-canary`, which counts as a rollback here. Both are for emergencies. Nothing
+paces those, so only a few in a row do.
 """
 
 from __future__ import annotations

@@ -223,23 +223,24 @@ class Restarts:
         paced = {step for each in asking for step in self._versions.paced_in(each) | self._versions.rotated_in(each)}
         path = namespace.path(workload)
         now = self._clock()
-        rollbacks = self._steps.pauses.admit_rollbacks(path, now, self._versions.rolled_back_in(asking))
-        paced |= rollbacks
-        if workload[0] == "StatefulSet" and not rollbacks and self._is_settled(outdated, account):
+        remedies = self._versions.rolled_back_in(asking) | self._versions.written_without_canary_in(asking)
+        emergencies = self._steps.pauses.admit_rollbacks(path, now, remedies)
+        paced |= emergencies
+        if workload[0] == "StatefulSet" and not emergencies and self._is_settled(outdated, account):
             self._steps.report_unready(namespace, workload, outdated.pods)
-        if not (rollbacks or self._steps.pauses.is_over(path, now) or self._steps.pauses.may_skip(path, paced)):
+        if not (emergencies or self._steps.pauses.is_over(path, now) or self._steps.pauses.may_skip(path, paced)):
             return
         if (document := self._steps.read(namespace, workload, outdated.pods)) is None:
             return
         pods = self._steps.replaceable(namespace, workload, document, outdated.pods)
         # An earlier restart is already replacing these pods.
         if plan.is_under_way(document["spec"], pods):
-            self._unblock_update(namespace, receipts, workload, document, pods if rollbacks else [])
+            self._unblock_update(namespace, receipts, workload, document, pods if emergencies else [])
             return
         if self._is_settled(outdated, account):
-            # The value that a rollback replaces may be what keeps the last rolling update from completing.
+            # The value that an emergency replaces may be what keeps the last rolling update from completing.
             cause = "because its secrets have changed"
-            is_urgent = self._steps.pauses.may_skip(path, rollbacks)
+            is_urgent = self._steps.pauses.may_skip(path, emergencies)
             self._steps.restart(namespace, workload, document, pods, paced, cause, changed, urgent=is_urgent)
 
     def _is_settled(self, outdated: Outdated, account: str) -> bool:

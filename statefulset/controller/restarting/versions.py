@@ -136,6 +136,16 @@ class Versions:
             if entry.restores and started < entry.version <= receipt.placed.get(name, 0)
         }
 
+    def written_without_canary_in(self, receipts: Iterable[Sidecar]) -> set[tuple[str, int]]:
+        """Return the writes with `--no-canary` that pods have in their files, and have not started with."""
+        return {
+            (name, secret.version)
+            for receipt in receipts
+            for name, started in _started_by_choice(receipt)
+            if (secret := self._secret(name)) is not None and secret.no_canary
+            if started < secret.version <= receipt.placed.get(name, 0)
+        }
+
     def rejected_in(self, receipt: Sidecar) -> set[tuple[str, int]]:
         """Return the secrets and versions that a pod's application started with, and that never passed their canary."""
         started = (receipt.started or {}).items()

@@ -1,4 +1,4 @@
-"""Restarts after a rollback, with a real admin API. The controller's clock stands still, so no pause ever ends."""
+"""Restarts in an emergency, with a real admin API. The controller's clock stands still, so no pause ever ends."""
 
 from __future__ import annotations
 
@@ -22,6 +22,23 @@ def test_rollback_waits_for_no_pause_and_not_for_the_rollout_of_the_wrong_value(
     assert not shop.restarts()
     roll_back(shop)
     assert shop.restarts() and not shop.restarts()
+
+
+@pytest.mark.parametrize("method", ["PUT", "PATCH"])
+def test_write_without_its_canary_waits_for_no_pause(shop, method):
+    shop.write("PATCH", OTHER, always_canary=True)
+    shop.write(method, OTHER, fields={"value": "YWJj"}, no_canary=True)
+    assert shop.restarts() and not shop.restarts()
+
+
+def test_loop_of_writes_without_their_canary_is_slowed_down(shop):
+    shop.write("PATCH", OTHER, always_canary=True)
+    restarted = []
+    for number in range(MAX_ROLLBACKS + 2):
+        shop.write("PUT", OTHER, fields={"value": f"YWJ{number}"}, no_canary=True)
+        restarted.append(shop.restarts())
+        shop.start(0, 1)
+    assert restarted == [True] * MAX_ROLLBACKS + [False] * 2
 
 
 def test_rollback_to_the_oldest_version_skips_the_pause(shop):
