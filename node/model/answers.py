@@ -128,7 +128,7 @@ WORKLOAD_STATES: Final = {
     "observed": "is being observed",
     "pending": "has a pod that has yet to start or stop",
     "stalled": "has not replaced its pods",
-    "paused": "is paused, or its update strategy keeps its pods",
+    "paused": "was paused, or its update strategy keeps its pods",
     "unhealthy": "was already unhealthy",
     "check_fails": "already fails its check, and so gets the value last",
     "unread": "is not known to be read by any pod",

@@ -176,5 +176,7 @@ def describe_skipped(skipped: Sequence[CanaryWorkload], namespace: str = "") -> 
 def describe_untried(version: int, no_canary: bool = False) -> str:
     if no_canary:
         return f"version {version} goes to all pods untested, because it was written with --no-canary"
-    promoted = ", or it was promoted before one had" if version > 1 else ""
-    return f"version {version} goes to all pods untested, because no pod could test it first{promoted}"
+    if version == 1:
+        return "version 1 goes to all pods untested, because no pod could test it first"
+    # The store does not record whether a held pod had passed its check before an early promotion.
+    return f"version {version} goes to all pods without a complete test: no pod could test it, or it was promoted early"

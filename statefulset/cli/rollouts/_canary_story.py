@@ -135,7 +135,7 @@ class CanaryStory:
         if version != rollout.version:
             return f"ended: version {version} was replaced by version {rollout.version}"
         if rollout.untried:
-            return f"untried: no pod has shown that version {version} works"
+            return f"untried: no pod has completed a canary with version {version}"
         if not self._own_version:
             return ""
         return f"ended: the canary of version {version} is not known to have passed, as after `safe rollout promote`"

@@ -261,7 +261,7 @@ def test_skipped_canary_is_reported_and_is_not_a_failure(safe, tried):
     result = safe("rollout", "status", "payments/db")
     assert result.code == 0 and "no pod uses this secret" in result.text and "all pods" not in result.text
     sidecars.add("api-0", {"payments/db": 2})
-    assert "version 2 goes to all pods untested" in safe("rollout", "status", "payments/db").text
+    assert "version 2 goes to all pods without a complete test" in safe("rollout", "status", "payments/db").text
     assert safe("history", "payments/db").text.splitlines()[1].endswith("current, untried")
 
 

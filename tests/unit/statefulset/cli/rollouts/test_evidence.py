@@ -295,7 +295,9 @@ def test_early_promotion_is_not_blamed_on_the_pods(safe, kubernetes):
     kubernetes.add(verify=True)
     put(safe)
     assert safe("rollout", "promote", NAME).code == 0
-    assert "or it was promoted before one had" in safe("rollout", "status", NAME).text
+    status = safe("rollout", "status", NAME).text
+    # A held pod may have passed its check already, so the version cannot be called untested.
+    assert "or it was promoted early" in status and "untested" not in status
 
 
 def test_put_with_a_pause_does_not_announce_a_restart_of_all_pods(safe, kubernetes):

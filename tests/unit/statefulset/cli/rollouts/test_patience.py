@@ -22,7 +22,7 @@ pytestmark = pytest.mark.slow
 @pytest.mark.parametrize(
     ("reason", "options", "code", "seconds", "shown"),
     [
-        ("observed", (), 0, 900, "did not try it: Deployment shop/batch is paused"),
+        ("observed", (), 0, 900, "did not try it: Deployment shop/batch was paused"),
         ("observed", ("--timeout", "60"), 3, 60, "waiting: Deployment shop/web is being observed"),
         ("pending", (), 3, 360, "waiting: Deployment shop/web has a pod that has yet to start"),
         ("pending paused stalled", (), 3, 360, "waiting: Deployment shop/web has a pod that has yet to start"),

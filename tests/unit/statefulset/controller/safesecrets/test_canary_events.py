@@ -117,8 +117,8 @@ def test_a_version_that_no_pod_could_try_is_an_event_in_its_namespace(api, admit
     admit(4, untried=untried)
     events.reconcile()
     events.reconcile()
-    message = "shop/db: version 2 goes to all pods untested, because no pod could test it first"
-    message += ", or it was promoted before one had"
+    message = "shop/db: version 2 goes to all pods without a complete test: no pod could test it"
+    message += ", or it was promoted early"
     assert said(api) == [("Warning", "CanaryUntried", message)] * untried and api.cluster.denied == []
 
 
