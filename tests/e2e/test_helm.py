@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import shlex
 import shutil
 from pathlib import Path
@@ -127,7 +126,11 @@ def test_server_side_apply_shows_no_drift(driver: Driver, charts: Path) -> None:
 
 
 def test_rollback_after_the_level_has_risen_stops_at_one_node(driver: Driver, charts: Path) -> None:
-    driver.until(lambda: re.search(r"level \d+\n", driver.safe("status", account="")), "the level has risen")
+    def has_risen() -> bool:
+        nodes = json.loads(driver.safe("status", "--json", account=""))["nodes"]
+        return all(node["level"] == node["newest_level"] for node in nodes)
+
+    driver.until(has_risen, "the level has risen")
     helm(3, "rollback", "1")
 
     def refuses() -> bool:
