@@ -158,6 +158,17 @@ async def test_last_different_value_outlasts_cancelled_canaries(api):
     assert await roll_back(api, to=1) == b"right"
 
 
+@pytest.mark.parametrize("body", [{}, {"to": 1}])
+async def test_rollback_can_be_repeated_after_canaries_have_filled_the_history(api, body):
+    await write(api, b"right")
+    for number in range(12):
+        await write(api, b"wrong %d" % number, canary=True)
+    assert await roll_back(api, **body) == b"right"
+    newest = (await ok(api, "GET", f"{PATH}/history"))["versions"][0]
+    assert newest.get("restores") == 1
+    assert await roll_back(api, **body) == b"right"
+
+
 async def test_rollback_does_not_pass_over_a_deletion(api):
     await write(api, b"first")
     await write(api, b"same")
