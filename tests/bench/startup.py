@@ -5,7 +5,8 @@
 The *twin* has a Kubernetes Secret. The *floor* is the twin with the moved pod's volumes and init containers, which do
 nothing. The *classic* pod is the moved one in `mode: classic`, and the *probe* pod has the startup probe of 0.6.0. Rows:
 `one` pod, `twenty` at once, the pod of the `django` example, and one pod beside `busy` neighbours. The row `hold` is the
-lasting cost of `hold=yes` for a node with 50 such pods.
+lasting cost of `hold=yes` for a node with 50 such pods. In the row `release`, the moved pod takes turns with a copy that
+has the last release's sidecar image, which needs the full Git history. Both pods have this release's spec and store.
 
 If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used. Otherwise, a lab is started and removed.
 Exit code 0 whatever the figures are, 1 if they could not be measured, 3 if this machine cannot run the lab.
@@ -30,8 +31,8 @@ from ..e2e.applications.__main__ import prepare
 from ..e2e.twins.scene import Document, Scene
 from ..lab import host
 from .runner import LeftOut, positive, run_rows
-from .starts import django, figures, hold, kinds
-from .starts.kinds import CLASSIC, FLOOR, MOVED, PROBE, TWIN
+from .starts import django, figures, hold, kinds, last_release
+from .starts.kinds import CLASSIC, FLOOR, LAST_RELEASE, MOVED, PROBE, TWIN
 from .starts.starter import Start, Starter, connected
 from .table import Line, Sample
 
@@ -45,7 +46,7 @@ RUNNING: Final = ("until the application runs", "s")
 
 @dataclasses.dataclass(frozen=True)
 class Plan:
-    """The repetitions of the rows `one` and `django`, `twenty`, and `busy`, and the pods of `hold`."""
+    """The repetitions of the rows `one`, `django` and `release`, of `twenty`, and of `busy`, and the pods of `hold`."""
 
     singles: int = 6
     bursts: int = 2
@@ -98,6 +99,19 @@ class Row:
         finally:
             django.remove(self._starter.scene)
 
+    def release(self, plan: Plan) -> None:
+        injected = self._starter.dry_run(kinds.moved())
+        current = injected["spec"]["initContainers"][0]["image"]
+        pods = {
+            MOVED: kinds.with_image(injected, current),
+            LAST_RELEASE: kinds.with_image(injected, last_release.load_sidecar(self._lab, current)),
+        }
+        for pod in pods.values():
+            (first,) = self._starter.start(pod, self._machines[-1:])  # reads the image into the page cache
+            self._starter.delete(first)
+        for kind, start in self._spread_over_a_poll(pods, plan.singles):
+            self._record(kind, [start])
+
     def _one_at_a_time(self, repetitions: int) -> None:
         for kind, start in self._spread_over_a_poll(self._pods, repetitions):
             self._record(kind, [start])
@@ -132,8 +146,8 @@ class Row:
             self._values[kind][key].append(value)
 
     def lines(self) -> list[Line]:
-        """Return each figure of the moved pod beside the floor and the twin, and then those of the alternatives."""
-        lines = [*self._beside(MOVED, (FLOOR, TWIN), self._name)]
+        """Return each figure of the moved pod beside the pods that it is compared with, and then those of the alternatives."""
+        lines = [*self._beside(MOVED, (FLOOR, TWIN, LAST_RELEASE), self._name)]
         for kind in ALTERNATIVES:
             lines += self._beside(kind, (TWIN,), f"{self._name}, {kind}")
         ready = {kind: values[READY] for kind, values in self._values.items() if READY in values}
@@ -170,7 +184,8 @@ def main() -> int:
             measure(row, plan)
             return row.lines()
 
-        rows = {each.__name__: functools.partial(run, each) for each in (Row.one, Row.twenty, Row.django, Row.busy)}
+        measures = (Row.one, Row.twenty, Row.django, Row.release, Row.busy)
+        rows = {each.__name__: functools.partial(run, each) for each in measures}
         rows["hold"] = lambda plan, said: hold.measure(starter(), plan.held, said)
         options = {field.name: positive for field in dataclasses.fields(Plan)}
         return run_rows(__doc__.partition("\n")[0], rows, Plan(), Plan(1, 1, 1, 2), options, ["ours: the moved pod"])

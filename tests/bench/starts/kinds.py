@@ -8,6 +8,7 @@ from typing import Final
 from ...e2e.twins.scene import OLD, SECRETS, Document, pod_spec
 
 TWIN, FLOOR, MOVED, CLASSIC, PROBE = "twin", "floor", "moved", "classic", "probe"
+LAST_RELEASE: Final = "last release"
 IDLE: Final = "trap exit TERM; sleep 1d & wait"
 APPLICATION: Final = f"""\
 read -r file </db/password; read -r single </subpath
@@ -51,6 +52,12 @@ def with_probe(injected: Document) -> Document:
     probe = check | {"periodSeconds": 1, "timeoutSeconds": 60, "failureThreshold": 720}
     sidecar = injected["spec"]["initContainers"][0] | {"startupProbe": probe}
     return {"metadata": {"generateName": "probe-"}, "spec": injected["spec"] | {"initContainers": [sidecar]}}
+
+
+def with_image(injected: Document, image: str) -> Document:
+    """Return a copy of an injected pod whose sidecar and gate have this image."""
+    containers = [each | {"image": image} for each in injected["spec"]["initContainers"]]
+    return {"metadata": {"generateName": "image-"}, "spec": injected["spec"] | {"initContainers": containers}}
 
 
 def floor(injected: Document) -> Document:

@@ -1,0 +1,29 @@
+"""The sidecar's image of the last release, for pods that start beside those of this one."""
+
+from __future__ import annotations
+
+import tempfile
+import tomllib
+from pathlib import Path
+
+from ...lab import images
+from ...lab.lab import Lab
+from ...process.upgrade import builds
+from ..runner import LeftOut
+
+
+def load_sidecar(lab: Lab, current_image: str) -> str:
+    """Load the image into the lab, and return its name. It is built like the current one, so only the code differs."""
+    with tempfile.TemporaryDirectory(prefix="raftsafe-startup-") as temporary:
+        folder = Path(temporary)
+        try:
+            source = builds.unpacked(builds.LAST_RELEASE, folder / "source")
+        except builds.Missing as error:
+            raise LeftOut(str(error)) from None
+        version = tomllib.loads((source / "pyproject.toml").read_text("utf-8"))["project"]["version"]
+        image = f"localhost/raftsafe/sidecar:{version}"
+        if image == current_image:
+            raise LeftOut(f"the store's sidecar and the last release's are both called {image}")
+        images.patched(folder / "images", source)
+        lab.load(folder / "images" / "sidecar.tar")
+    return image
