@@ -97,7 +97,9 @@ async def put(world, intent, settings=None, canary=False, pause=False, keep_wind
     answer = await send(world, routes.PUT_SECRET, body)
     intent = intent.but(always_canary=intent.always_canary or body.always_canary is True)
     canary = canary or (existed and intent.always_canary and not body.no_canary)
-    expected = Expected(fields, intent.kept_window if keep_window else window)
+    if keep_window:
+        window = intent.kept_window_on_trial if canary else intent.kept_window
+    expected = Expected(fields, window)
     untried = answer.get("untried", False)
     intent = intent.on_trial(expected, untried, pause=pause) if canary else intent.for_all_pods(expected)
     action = Action.PUT_CANARY if canary and not skips_canary(intent, answer) else Action.PUT
@@ -152,7 +154,7 @@ async def apply(world, intent, settings, canary=False, pause=False, repeat=False
     if is_on_trial(answer) and not wrote_values:
         intent = intent.repeated(pause=pause)
     elif is_on_trial(answer) or (has_news and wrote_values):
-        window = intent.trial.window if intent.trial else intent.kept_window
+        window = intent.kept_window_on_trial
         intent = intent.on_trial(Expected(fields, window), answer.get("untried", False), pause=pause)
     elif answer.get("in_progress", {}).get("canary") == "continued" or leaves_step_on_trial:
         intent = intent.edited(lambda old: old._replace(written=fields))

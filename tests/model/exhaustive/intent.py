@@ -50,6 +50,11 @@ class Intent:
         last = self.settled or self.before_deletion
         return ALWAYS if last is None else last.window
 
+    @property
+    def kept_window_on_trial(self) -> tuple[int | None, int | None]:
+        """The window of a version on trial, from such a command. It is that of the version which it replaces."""
+        return self.trial.window if self.trial else self.kept_window
+
     def but(self, **changes) -> Intent:
         return dataclasses.replace(self, **changes)
 

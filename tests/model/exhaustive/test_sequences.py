@@ -12,7 +12,7 @@ from node.store import _canary_requirement, canary_transitions
 from node.store.canary import Canary
 from node.store.rules import TABLE, Action, Fate, Phase, Row
 
-from .search import BACKUP, CONFIRM, STATES, STEP, WAVE, Findings, search
+from .search import BACKUP, CONFIRM, MARK, STATES, STEP, WAVE, Findings, search
 
 PAGE = Path(__file__).parents[3] / "docs" / "internals" / "rare-cases.md"
 REPEAT_WITH_PAUSE = "apply the newest password with a pause"
@@ -79,6 +79,15 @@ async def test_every_command_keeps_the_invariants_later_in_a_pause(sequence, mon
 async def test_every_command_keeps_the_invariants_after_a_repeat_with_a_pause_in_a_rotation(sequence, monkeypatch):
     monkeypatch.setitem(STATES, "repeated", [*STATES["rotation step in a first pod"], BACKUP, *sequence])
     assert (await search("repeated", depth=1)).shortest == {}
+
+
+@pytest.mark.parametrize(
+    "sequence",
+    [["put --not-before", "put --always-canary"], ["put", MARK, "put --canary --generate --not-before"]],
+)
+async def test_every_command_keeps_the_invariants_after_a_put_has_kept_the_window_on_trial(sequence, monkeypatch):
+    monkeypatch.setitem(STATES, "kept", [*sequence, "put --keep-window"])
+    assert (await search("kept", depth=1)).shortest == {}
 
 
 async def test_search_reports_an_edit_that_ends_a_pause(monkeypatch):
