@@ -169,6 +169,17 @@ async def test_rollback_can_be_repeated_after_canaries_have_filled_the_history(a
     assert await roll_back(api, **body) == b"right"
 
 
+@pytest.mark.parametrize("body", [{}, {"to": 2}])
+async def test_repeated_rollback_after_many_canaries_does_not_deliver_a_retired_value(api, body):
+    await write(api, b"retired")
+    await write(api, b"right")
+    for number in range(12):
+        await write(api, b"wrong %d" % number, canary=True)
+    assert await roll_back(api, **body) == b"right"
+    assert await roll_back(api, **body) == b"right"
+    assert await roll_back(api, to=1) == b"retired"
+
+
 async def test_rollback_does_not_pass_over_a_deletion(api):
     await write(api, b"first")
     await write(api, b"same")
