@@ -146,7 +146,7 @@ class Row:
             self._values[kind][key].append(value)
 
     def lines(self) -> list[Line]:
-        """Return each figure of the moved pod beside the pods that it is compared with, and then those of the alternatives."""
+        """Return each figure of the moved pod beside those of its peers, and then those of the alternatives."""
         lines = [*self._beside(MOVED, (FLOOR, TWIN, LAST_RELEASE), self._name)]
         for kind in ALTERNATIVES:
             lines += self._beside(kind, (TWIN,), f"{self._name}, {kind}")

@@ -26,6 +26,15 @@ def names_in(source: Path) -> list[str]:
     return [name for name in NAMES if (source / "statefulset" / "images" / f"{name}.Dockerfile").exists()]
 
 
+def tag_of(name: str, source: Path) -> str:
+    """Return the tag that the image `name` has if it is built from these sources."""
+    return f"localhost/raftsafe/{name}:{_project(source)['version']}"
+
+
+def _project(source: Path) -> dict[str, Any]:
+    return tomllib.loads((source / "pyproject.toml").read_text("utf-8"))["project"]
+
+
 def build(source: Path, *options: str, names: Sequence[str] = ()) -> list[str]:
     """Run the build script of these sources, which may be a release's, by default for all images. Return their tags."""
     ca = ["-c", os.environ["PIP_CERT"]] if os.environ.get("PIP_CERT") else []
@@ -72,14 +81,14 @@ def built(folder: Path, source: Path = ROOT) -> list[Path]:
     return [folder / f"{name}.tar" for name in names_in(source)]
 
 
-def patched(folder: Path, source: Path = ROOT) -> list[Path]:
+def patched(folder: Path, source: Path = ROOT, names: Sequence[str] = ()) -> list[Path]:
     """Images that were built earlier with the same recipes and dependencies, plus a layer with the packages of
-    `source`, whose version they get."""
-    project, code = (tomllib.loads((each / "pyproject.toml").read_text())["project"] for each in (ROOT, source))
-    bases = {name: _built_earlier(name, project) for name in names_in(source)}
+    `source`, whose version they get. Without `names`, these are all of its images."""
+    project = _project(ROOT)
+    bases = {name: _built_earlier(name, project) for name in names or names_in(source)}
 
     def one(name: str) -> Path:
-        archive, image = folder / f"{name}.tar", f"localhost/raftsafe/{name}:{code['version']}"
+        archive, image = folder / f"{name}.tar", tag_of(name, source)
         with _committed(bases[name], archive, image) as (_, root):
             (site,) = root.glob("opt/raftsafe/lib/python3*/site-packages")
             install(name, source, site)

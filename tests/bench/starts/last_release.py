@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import tempfile
-import tomllib
 from pathlib import Path
 
 from ...lab import images
@@ -20,10 +19,8 @@ def load_sidecar(lab: Lab, current_image: str) -> str:
             source = builds.unpacked(builds.LAST_RELEASE, folder / "source")
         except builds.Missing as error:
             raise LeftOut(str(error)) from None
-        version = tomllib.loads((source / "pyproject.toml").read_text("utf-8"))["project"]["version"]
-        image = f"localhost/raftsafe/sidecar:{version}"
+        image = images.tag_of("sidecar", source)
         if image == current_image:
             raise LeftOut(f"the store's sidecar and the last release's are both called {image}")
-        images.patched(folder / "images", source)
-        lab.load(folder / "images" / "sidecar.tar")
+        lab.load(*images.patched(folder / "images", source, names=["sidecar"]))
     return image
