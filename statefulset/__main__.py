@@ -14,7 +14,7 @@ import time
 
 from node import unhandled
 from sidecar.settings import _swap
-from statefulset import VERSION
+from statefulset import VERSION, _program
 
 PR_SET_DUMPABLE = 4
 MCL_CURRENT = 1
@@ -90,5 +90,10 @@ def main() -> None:
     sys.exit(code)
 
 
+def _run_as_program() -> None:
+    """Run `main` as the whole process. A program that calls `main` itself can still catch its SystemExit."""
+    _program.run(main)
+
+
 if __name__ == "__main__":
-    main()
+    _run_as_program()

@@ -10,7 +10,7 @@ import os
 import resource
 import sys
 
-from statefulset import VERSION
+from statefulset import VERSION, _program
 
 
 def _print_version_if_requested() -> bool:
@@ -56,5 +56,10 @@ def main() -> None:
     sys.exit(code)
 
 
+def _run_as_program() -> None:
+    """Run `main` as the whole process. A program that calls `main` itself can still catch its SystemExit."""
+    _program.run(main)
+
+
 if __name__ == "__main__":
-    main()
+    _run_as_program()

@@ -129,7 +129,7 @@ def _main() -> None:
     gc.freeze()  # otherwise each run collects the shared objects when it exits
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reaps the intermediate processes
     sys.argv[1:] = _serve(socket.socket(fileno=int(sys.argv[1])))
-    __main__.main()
+    getattr(__main__, "_run_as_program", __main__.main)()  # releases before 0.11.0 have only `main`
 
 
 if __name__ == "__main__":
