@@ -1,14 +1,9 @@
-"""Runs a program whose daemon threads may still work when it ends, and keeps them from changing its exit code.
-
-`safe` abandons a request at its deadline, and safe-control does not wait for its watches. Such a thread can crash the
-process while Python frees the interpreter (CPython issue 108987), or while OpenSSL frees its own state. The
-caller would see SIGSEGV, and take an acknowledged write for a failed one.
-"""
+"""Runs `safe` or safe-control as a whole process, so that its exit code tells the truth."""
 
 from __future__ import annotations
 
 import atexit
-import contextlib
+import io
 import os
 import sys
 from collections.abc import Callable
@@ -17,17 +12,21 @@ from collections.abc import Callable
 def run(main: Callable[[], None]) -> None:
     """Call `main`, and end the process with its exit code, without freeing the interpreter or any library.
 
+    `safe` abandons a request at its deadline, and safe-control does not wait for its watches. Such a thread can crash
+    the process while Python frees the interpreter (CPython issue 108987), or while OpenSSL frees its own state. The
+    caller would see SIGSEGV, and take an acknowledged write for a failed one.
+
     Python still joins the threads that are not daemons, and runs the exit handlers that `main` has registered. It does
     not close open files, so `main` must close those that it writes.
     """
     code: int | None = None
 
     def end() -> None:
-        if code is None:  # after an uncaught exception, Python chooses the exit code or the signal
-            return
-        _flush_standard_streams()
-        os._exit(code)
+        # After an uncaught exception or lost output, Python reports the failure and chooses the exit code.
+        if code is not None and _flush_standard_streams():
+            os._exit(code)
 
+    _buffer_standard_output()
     atexit.register(end)  # before `main` registers any, because the handlers run in reverse order
     try:
         main()
@@ -44,9 +43,24 @@ def _code_of(request: SystemExit) -> int:
     return request.code if isinstance(request.code, int) else 1
 
 
-def _flush_standard_streams() -> None:
-    """Ignore errors, because a program flushes its result itself, and reports a failure to do so."""
-    for stream in (sys.stdout, sys.stderr):
-        if stream is not None:
-            with contextlib.suppress(OSError, ValueError):
+def _flush_standard_streams() -> bool:
+    """Return whether all output was written."""
+    try:
+        for stream in (sys.stdout, sys.stderr):
+            if stream is not None:
                 stream.flush()
+    except (OSError, ValueError):
+        return False
+    return True
+
+
+def _buffer_standard_output() -> None:
+    """Undo PYTHONUNBUFFERED, which many images set, but still write each line at once.
+
+    Without a buffer, Python drops the rest of a short write, so a nearly full disk would cut a value without an error.
+    """
+    unbuffered = sys.stdout
+    if unbuffered is None or not isinstance(unbuffered.buffer, io.RawIOBase):
+        return
+    file = io.FileIO(unbuffered.fileno(), "w", closefd=False)
+    sys.stdout = io.TextIOWrapper(io.BufferedWriter(file), unbuffered.encoding, unbuffered.errors, line_buffering=True)

@@ -119,6 +119,8 @@ def say_json(data: Any) -> None:
 
 def say_bytes(data: bytes) -> None:
     """Write bytes to standard output unchanged, and flush it. Raise OutputLostError."""
+    if sys.stdout is None:
+        raise OutputLostError
     try:
         sys.stdout.buffer.write(data)
     except (OSError, ValueError):

@@ -1,4 +1,4 @@
-"""A thread that still works at the end of `safe` or safe-control cannot change the exit code."""
+"""The exit codes of `safe` and safe-control tell the truth, whatever happens as their processes end."""
 
 from __future__ import annotations
 
@@ -75,6 +75,13 @@ def test_threads_and_exit_handlers_finish_and_their_output_arrives(run_with_cras
     body = "atexit.register(print, 'handler', end=''); threading.Timer(0.1, print, ['thread']).start()"
     done = run_main(run_with_crash, body)
     assert (done.returncode, done.stdout) == (0, "thread\nhandler")
+
+
+def test_output_that_is_lost_at_the_end_is_not_a_success():
+    script = "from statefulset import _program; _program.run(lambda: print('result', end=''))"
+    with open("/dev/full", "w") as full:
+        done = subprocess.run([sys.executable, "-c", script], stdout=full, timeout=60, check=False)
+    assert done.returncode == 120  # Python's code for that
 
 
 def test_an_uncaught_exception_is_not_a_success():

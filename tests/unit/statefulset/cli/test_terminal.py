@@ -144,6 +144,26 @@ def test_read_command_reports_lost_output(safe, server, out):
     assert done.returncode == 1 and b"standard output cannot be written" in done.stderr
 
 
+@pytest.mark.parametrize("out", [">&-", ">/dev/full"])
+def test_a_reveal_reports_lost_output(safe, out):
+    safe("put", "a/b", stdin=b"1")
+    done = shell(safe, f"safe get a/b --reveal {out}")
+    assert done.returncode == 1
+    assert b"standard output cannot be written" in done.stderr
+
+
+@pytest.mark.parametrize("unbuffered", ["", "1"])
+@pytest.mark.parametrize("form", ["", "--json"])
+def test_a_value_that_fits_only_in_part_is_not_a_success(safe, tmp_path, unbuffered, form):
+    """The limit on a file's size acts like a nearly full disk: the first write is short, and only the next one fails."""
+    safe("put", "a/b", stdin=b"x" * 20_000)
+    safe.env |= {"PYTHONUNBUFFERED": unbuffered, "PYTHONDONTWRITEBYTECODE": "1", "OUT": str(tmp_path / "value")}
+    done = shell(safe, f'ulimit -f 4; safe get a/b --reveal {form} >"$OUT"')
+    assert 0 < (tmp_path / "value").stat().st_size < 20_000
+    assert done.returncode == 1
+    assert b"standard output cannot be written" in done.stderr
+
+
 def test_a_closed_standard_input_is_a_usage_error(safe, server):
     done = shell(safe, "safe put a/b <&-")
     assert done.returncode == 2 and b"standard input is closed" in done.stderr
