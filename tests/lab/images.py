@@ -92,6 +92,7 @@ def patched(folder: Path, source: Path = ROOT, names: Sequence[str] = ()) -> lis
         with _committed(bases[name], archive, image) as (_, root):
             (site,) = root.glob("opt/raftsafe/lib/python3*/site-packages")
             install(name, source, site)
+            _adapt_launchers(source, root / "opt/raftsafe/bin")
             for package in (each for each in PACKAGES if (site / each).is_dir()):
                 compiling = ["/usr/bin/python3", "-m", "compileall", "-q", "--invalidation-mode", "unchecked-hash"]
                 run("chroot", root, *compiling, f"/{site.relative_to(root)}/{package}")
@@ -100,6 +101,19 @@ def patched(folder: Path, source: Path = ROOT, names: Sequence[str] = ()) -> lis
     folder.mkdir(parents=True, exist_ok=True)
     with ThreadPoolExecutor() as pool:
         return list(pool.map(one, bases))
+
+
+def _adapt_launchers(source: Path, folder: Path) -> None:
+    """Make each program in `folder` call the function that `source` names for it, if that differs from today's."""
+    todays_targets = _project(ROOT)["scripts"]
+    for program, target in _project(source)["scripts"].items():
+        launcher = folder / program
+        if not launcher.exists() or target == todays_targets.get(program):
+            continue
+        interpreter_line = launcher.read_text("utf-8").splitlines()[0]
+        module, _, function = target.partition(":")
+        lines = [interpreter_line, "import sys", f"from {module} import {function}", f"sys.exit({function}())"]
+        launcher.write_text("\n".join(lines) + "\n", "utf-8")
 
 
 def _built_earlier(name: str, project: dict[str, Any]) -> str:
