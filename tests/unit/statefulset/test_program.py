@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from ...fakes.safe_command import INSTALLED
+
 CRASH_AT_TEARDOWN = """
 import ctypes, resource
 resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
@@ -17,7 +19,7 @@ ctypes.pythonapi.Py_AtExit(ctypes.CDLL(None).abort)
 """
 """A real thread causes such a crash once in some hundred runs, and only with some versions of Python or OpenSSL."""
 
-SAFE = {"script": [str(Path(sys.executable).with_name("safe"))], "module": [sys.executable, "-m", "statefulset.cli"]}
+SAFE = {"script": [INSTALLED], "module": [sys.executable, "-m", "statefulset.cli"]}
 CONTROL = {
     "script": [str(Path(sys.executable).with_name("safe-control"))],
     "module": [sys.executable, "-m", "statefulset"],
@@ -37,7 +39,7 @@ def run_with_crash(tmp_path):
 
 
 def run_main(run_with_crash, body):
-    script = f"import atexit, sys, threading, time\nfrom statefulset import _program\ndef main():\n    {body}\n"
+    script = f"import atexit, sys, threading\nfrom statefulset import _program\ndef main():\n    {body}\n"
     return run_with_crash(sys.executable, "-c", script + "_program.run(main)")
 
 
