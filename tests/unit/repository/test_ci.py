@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 
@@ -139,3 +140,31 @@ def test_the_user_nobody_inherits_no_directory_of_the_runner(script, tmp_path):
     env = {f"XDG_{name}": "/home/runner" for name in names} | {"work": str(tmp_path), "home": str(tmp_path / "home")}
     inherited = subprocess.check_output(["/bin/bash", "-c", f"{command} env"], env=env, text=True)
     assert "USER=nobody" in inherited and "/home/runner" not in inherited
+
+
+STEPS = """
+declare -A PARTS=([all]="readme broken long lacking")
+id() { echo 0; }
+adopt_environment() { :; }
+step_programs() { :; }
+step_readme() { echo "E   this step passes"; }
+step_broken() { echo "E   the cause"; seq 1000; echo "the last words" >&2; return 1; }
+step_long() { seq 1000; }
+step_lacking() { return 3; }
+"""
+
+
+def test_the_end_of_a_long_log_says_why_a_step_failed(tmp_path):
+    (tmp_path / ".ci").mkdir()
+    (tmp_path / ".ci" / "steps").write_text(STEPS)
+    script = shutil.copy(ROOT / ".ci" / "run", tmp_path / ".ci")
+
+    done = subprocess.run(["bash", script], capture_output=True, text=True, check=False)
+
+    end = "\n".join(done.stdout.splitlines()[-30:])
+    assert done.returncode == 1
+    assert "E   the cause" in end
+    assert "the last words" in end
+    assert "this step passes" not in end
+    results = re.findall(r"(?m)^(\w+) +\d+ s  (?:broken|long|lacking)$", end)
+    assert results == ["FAILED", "passed", "SKIPPED"]
