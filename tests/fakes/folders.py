@@ -14,3 +14,14 @@ def contents(folder: Path, pattern: str = "*") -> dict[str, bytes]:
             found = {path.name: path.read_bytes() for path in listed if path.match(pattern) and path.is_file()}
             if set(folder.iterdir()) == listed:
                 return found
+
+
+def fields(link: Path) -> dict[str, bytes]:
+    """Return the files of one version of a secret in a sidecar's volume, or nothing if the secret is missing."""
+    while True:
+        # `resolve` raises this too, if the sidecar removes a link after it was recognized and before it is read.
+        with contextlib.suppress(FileNotFoundError):
+            folder = link.resolve()
+            found = contents(folder) if folder.exists() else {}
+            if link.resolve() == folder:
+                return found

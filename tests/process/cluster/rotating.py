@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
-
 from node.model import routes
 from statefulset.chaos.links import LinkedCluster
+
+from ...fakes import folders
 
 
 class Cluster(LinkedCluster):
@@ -32,11 +32,4 @@ class Cluster(LinkedCluster):
             return client.get(routes.VALUE, f"demo/{name}", patient=True).data.fields
 
     def held(self, name, pod="web"):
-        """The fields of one version. They are read again if the sidecar replaces their directory meanwhile."""
-        link = self.workloads[pod].mount / "..data"
-        while True:
-            folder, found = link.resolve(), {}
-            with contextlib.suppress(FileNotFoundError):
-                found = {path.name: path.read_bytes() for path in (folder / name).iterdir()}
-            if link.resolve() == folder:
-                return found
+        return folders.fields(self.workloads[pod].mount / "..data" / name)

@@ -26,6 +26,7 @@ from statefulset.kube.api import Api
 from statefulset.kube.endpoint import in_cluster
 from statefulset.kube.objects import Objects
 
+from ...fakes import folders
 from .control_plane import ControlPlane, Store
 from .kubelet import as_pod
 from .programs import HOST
@@ -150,14 +151,8 @@ class Cluster(Store):
 
     def fields(self, pod: str, secret: str) -> dict[str, bytes]:
         """Return one version of a pod's files, or nothing if the pod or the secret is missing."""
-        while True:
-            if (workload := self.workloads.get(pod)) is None or not (workload.mount / secret).exists():
-                return {}
-            folder = (workload.mount / secret).resolve()
-            with contextlib.suppress(FileNotFoundError):
-                found = {file.name: file.read_bytes() for file in folder.iterdir()}
-                if folder == (workload.mount / secret).resolve():
-                    return found
+        workload = self.workloads.get(pod)
+        return folders.fields(workload.mount / secret) if workload else {}
 
     def logs_in(self) -> bool:
         with self.database.lock:

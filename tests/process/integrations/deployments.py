@@ -16,6 +16,7 @@ from statefulset import installation
 from statefulset.dev import programs
 from statefulset.dev.harness import Workload
 
+from ...fakes import folders
 from ...lab import host
 from .clusters import reconciler, repeating
 from .control_plane import Store, control_plane
@@ -81,13 +82,10 @@ class Pod:
 
     def files(self):
         """Return the sealed and the generated value, or None."""
-        link = self.mount / f"@{self.team.namespace}" / "db"
-        while True:
-            folder = link.resolve()
-            with contextlib.suppress(FileNotFoundError):
-                return (folder / "value").read_text(), (folder / "key").read_text()
-            if folder == link.resolve():
-                return None
+        found = folders.fields(self.mount / f"@{self.team.namespace}" / "db")
+        if {"value", "key"} <= found.keys():
+            return found["value"].decode(), found["key"].decode()
+        return None
 
     def look(self):
         if [files := self.files()] != self.seen[-1:]:
