@@ -17,10 +17,11 @@ from statefulset import installation
 from statefulset.dev.harness import DevCluster, Options
 
 from ...fakes.reserved_port import reserved_ports
-from .programs import HOST, need, serving, shell
+from .programs import HOST, need, serving, shell, until
 
 PASSIVE = ("Namespace", "ServiceAccount", "Role", "CustomResourceDefinition", "PriorityClass")
 """Kinds that work without pods. `Role` also matches the other RBAC kinds."""
+CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 ISSUER, KEY = "https://kubernetes.default.svc", "tokens.key"
 
 
@@ -70,8 +71,18 @@ class ControlPlane:
         documents = list(yaml.safe_load_all(self.shell(command)))
         passive = [each for each in documents if any(kind in each["kind"] for kind in PASSIVE)]
         (self.folder / "install.yaml").write_text(yaml.safe_dump_all(passive))
-        self.shell("kubectl apply -f install.yaml && kubectl wait --for condition=established crd --all")
+        self.shell("kubectl apply -f install.yaml")
+        self.wait_for_crds()
         return documents
+
+    def wait_for_crds(self) -> None:
+        """Wait until they are established. `kubectl wait` fails at once for a CRD that has no conditions yet."""
+
+        def is_established(crd: dict[str, Any]) -> bool:
+            conditions = crd["status"].get("conditions") or ()
+            return any(each["type"] == "Established" and each["status"] == "True" for each in conditions)
+
+        until(lambda: all(map(is_established, self.http.get(CRDS).json()["items"])), "the CRDs are established")
 
     def token(self, namespace: str, account: str, *audiences: str) -> str:
         """Creates the service account if it is missing."""

@@ -89,7 +89,7 @@ def plane(tmp_path_factory):
         bind = "kubectl -n shop create rolebinding restart --clusterrole raftsafe-restart-vault"
         plane.shell(f"{bind} --serviceaccount vault:safe-control")
         plane.token("bank", "default")
-        plane.shell("kubectl wait --for condition=established crd --all")
+        plane.wait_for_crds()
         plane.create("/api/v1/namespaces/bank/configmaps", metadata={"name": "raftsafe-ca"})
         plane.create("/api/v1/namespaces/bank/events", **attempts.event("old"))
         plane.create("/apis/raftsafe.io/v1alpha1/namespaces/bank/safesecrets", **attempts.safe_secret("db"))
