@@ -15,6 +15,7 @@ import yaml
 
 from statefulset import installation
 from statefulset.dev.harness import DevCluster, Options
+from statefulset.kube.pod_status import condition
 
 from ...fakes.reserved_port import reserved_ports
 from .programs import HOST, need, serving, shell, until
@@ -79,8 +80,7 @@ class ControlPlane:
         """Wait until they are established. `kubectl wait` fails at once for a CRD that has no conditions yet."""
 
         def is_established(crd: dict[str, Any]) -> bool:
-            conditions = crd["status"].get("conditions") or ()
-            return any(each["type"] == "Established" and each["status"] == "True" for each in conditions)
+            return condition(crd, "Established").get("status") == "True"
 
         until(lambda: all(map(is_established, self.http.get(CRDS).json()["items"])), "the CRDs are established")
 
