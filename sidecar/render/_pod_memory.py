@@ -20,6 +20,8 @@ from typing import Final
 
 from sidecar.render import headroom
 
+_MADV_FREE: Final = 8
+"""From Linux's mman-common.h. A Python that was built for old systems, as conda-forge's is, has no mmap.MADV_FREE."""
 _UNMEASURED_BYTES: Final = 4 << 20
 _CUSHION_BYTES: Final = 8 << 20
 _STEP_BYTES: Final = 2 << 20
@@ -89,5 +91,5 @@ def _refill(cushion: mmap.mmap) -> int:
     marks = b"\1" * (_PIECE_BYTES // mmap.PAGESIZE)
     for start in range(0, _CUSHION_BYTES, _PIECE_BYTES):
         cushion[start : start + _PIECE_BYTES : mmap.PAGESIZE] = marks
-        cushion.madvise(mmap.MADV_FREE, start, _PIECE_BYTES)
+        cushion.madvise(_MADV_FREE, start, _PIECE_BYTES)
     return cushion[:: mmap.PAGESIZE].count(1) * mmap.PAGESIZE

@@ -220,6 +220,13 @@ def test_child_process_is_limited_in_memory(text):
     assert found == {} and "too much memory" in failed["f.conf"]
 
 
+def test_large_template_is_rendered_by_a_python_that_was_built_for_old_systems():
+    code = "import mmap, sidecar.render.template as t; vars(mmap).pop('MADV_FREE', None); t.main()"
+    request = msgpack.packb(["shop", SECRETS, [["f", "{{ (secret('key') * 2000000) | length }}", ["shop/key"]]], []])
+    output = subprocess.check_output([sys.executable, "-c", code], input=request)
+    assert msgpack.unpackb(output) == [{"f": b"16000000"}, {}, {}]
+
+
 @pytest.mark.slow
 def test_child_process_is_limited_in_cpu_time():
     done = child("{% for a in range(99999) %}{% for b in range(99999) %}{% endfor %}{% endfor %}")
