@@ -58,6 +58,8 @@ class SigningKey:
 
     def __init__(self, key_id: str = "") -> None:
         self.private = rsa.generate_private_key(public_exponent=65537, key_size=2048)
+        self.signing = jwt.Key.load(self.private, ALGORITHM)
+        self.verifying = jwt.Key.load(self.private.public_key(), ALGORITHM)
         der = self.private.public_key().public_bytes(
             serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
         )
@@ -162,7 +164,7 @@ class Issuer:
             "kubernetes.io": bound,
         }
         signer = key or self.key
-        return jwt.encode(claims, signer.private, algorithm=ALGORITHM, headers={"kid": signer.id})
+        return jwt.encode(claims, signer.signing, headers={"kid": signer.id})
 
     def claims_of(self, token: str) -> dict[str, Any] | None:
         """Return the claims of a token that this issuer signed and that is valid now, or None. The times are checked
@@ -171,8 +173,7 @@ class Issuer:
         try:
             claims = jwt.decode(
                 token,
-                self.key.private.public_key(),
-                algorithms=[ALGORITHM],
+                self.key.verifying,
                 options={"verify_aud": False, "verify_exp": False, "verify_nbf": False, "verify_iat": False},
             )
         except jwt.PyJWTError:

@@ -34,7 +34,7 @@ def signed(
 ) -> str:
     signer = key or world.issuer.key
     headers = {"kid": world.issuer.key.id, **(header or {})}
-    return jwt.encode(claims, signer.private, algorithm="RS256", headers=headers)
+    return jwt.encode(claims, signer.signing, headers=headers)
 
 
 def confused(world: World, audience: str) -> str:

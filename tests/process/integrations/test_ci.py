@@ -15,7 +15,7 @@ import pytest
 import trustme
 import yaml
 
-from statefulset.dev.issuer import ALGORITHM, SigningKey
+from statefulset.dev.issuer import SigningKey
 
 from .control_plane import Store, control_plane
 from .kubelet import as_pod, tls_server
@@ -44,7 +44,7 @@ USERS = {"github": "github:acme/shop:refs/heads/main", "gitlab": "gitlab:acme/sh
 
 def id_token(issuer: str, **claims: object) -> str:
     usual = {"iss": issuer, "aud": "prod-cluster", "exp": int(time.time()) + 300, **CLAIMS[issuer.rpartition("/")[2]]}
-    return jwt.encode(usual | claims, KEY.private, ALGORITHM, {"kid": KEY.id})
+    return jwt.encode(usual | claims, KEY.signing, headers={"kid": KEY.id})
 
 
 class Providers(BaseHTTPRequestHandler):

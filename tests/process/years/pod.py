@@ -95,7 +95,7 @@ class Pod:
             issued = int(self._host.now())
             claims = jwt.decode(token, options={"verify_signature": False}) | {"iat": issued, "nbf": issued}
             key = (self._plane.folder / self._plane.keys[0]).read_text()
-            token = jwt.encode(claims, key, "RS256", jwt.get_unverified_header(token))
+            token = jwt.encode(claims, jwt.Key.load(key, "RS256"), headers=jwt.get_unverified_header(token))
         replace(file, token)
         self._token_due[file] = now + RENEWED_AT * wanted["expirationSeconds"]
 

@@ -35,7 +35,7 @@ def test_token_verifies_with_the_published_keys(issuer: Issuer) -> None:
     keys = jwt.PyJWKSet.from_dict(fetch(issuer, "/openid/v1/jwks"))
     token = issuer.token("demo", "web", audience="raftsafe", pod="web-0")
     key = keys[jwt.get_unverified_header(token)["kid"]]
-    claims = jwt.decode(token, key.key, algorithms=["RS256"], audience="raftsafe", issuer=issuer.url)
+    claims = jwt.decode(token, key, audience="raftsafe", issuer=issuer.url)
     assert claims["sub"] == "system:serviceaccount:demo:web"
     assert claims["aud"] == ["raftsafe"]
     assert claims["exp"] - claims["iat"] <= 610
@@ -59,7 +59,7 @@ def test_an_account_keeps_its_uid_and_no_private_part_is_published(issuer: Issue
 def test_an_expired_token_is_only_expired(issuer: Issuer) -> None:
     token = issuer.token("demo", "web", audience="raftsafe", lifetime=-60)
     with pytest.raises(jwt.ExpiredSignatureError):
-        jwt.decode(token, issuer.key.private.public_key(), algorithms=["RS256"], audience="raftsafe")
+        jwt.decode(token, issuer.key.verifying, audience="raftsafe")
     claims = jwt.decode(token, options={"verify_signature": False})
     assert claims["nbf"] < claims["exp"]
 
@@ -68,7 +68,7 @@ def test_a_forged_token_names_the_true_key(issuer: Issuer) -> None:
     token = issuer.token("demo", "web", audience="raftsafe", key=SigningKey(issuer.key.id))
     assert jwt.get_unverified_header(token)["kid"] == issuer.key.id
     with pytest.raises(jwt.InvalidSignatureError):
-        jwt.decode(token, issuer.key.private.public_key(), algorithms=["RS256"], audience="raftsafe")
+        jwt.decode(token, issuer.key.verifying, audience="raftsafe")
 
 
 def test_two_keys_have_two_ids() -> None:
