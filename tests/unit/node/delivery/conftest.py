@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
 import pytest
+import uvloop
 
 from node.clock import SystemClock
 from node.delivery.connection import Limits
@@ -22,6 +23,13 @@ from sidecar.wire.protocol import VERSIONS, ClientProtocol
 
 from ....fakes.records import Record
 from .world import World, identity
+
+
+def pytest_asyncio_loop_factories(item: pytest.Item) -> dict[str, Callable[[], asyncio.AbstractEventLoop]]:
+    """Run a test on asyncio's event loop, unless its mark names the loops."""
+    if any("loop_factories" in mark.kwargs for mark in item.iter_markers("asyncio")):
+        return {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop}
+    return {"asyncio": asyncio.new_event_loop}
 
 
 @pytest.fixture

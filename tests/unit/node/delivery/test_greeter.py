@@ -3,16 +3,12 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-import uvloop
 
 from node.delivery.connection import Connection
 from node.errors import Retry
 from sidecar.wire import messages as m
 
-
-@pytest.fixture(params=["uvloop", "asyncio"])
-def event_loop_policy(request):
-    return uvloop.EventLoopPolicy() if request.param == "uvloop" else asyncio.DefaultEventLoopPolicy()
+pytestmark = pytest.mark.asyncio(loop_factories=["asyncio", "uvloop"])
 
 
 TOKEN_CODES = ("malformed", "expired", "not_yet_valid", "audience", "issuer", "signature", "key_unknown", "subject")

@@ -4,16 +4,12 @@ import asyncio
 import itertools
 
 import pytest
-import uvloop
 
 from node.delivery import heartbeat
 from sidecar.link.health import PING_AFTER_INTERVALS
 from sidecar.wire import messages as m
 
-
-@pytest.fixture(params=["uvloop", "asyncio"])
-def event_loop_policy(request):
-    return uvloop.EventLoopPolicy() if request.param == "uvloop" else asyncio.DefaultEventLoopPolicy()
+pytestmark = pytest.mark.asyncio(loop_factories=["asyncio", "uvloop"])
 
 
 async def test_heartbeats_keep_an_idle_stream(start_site):
@@ -25,7 +21,7 @@ async def test_heartbeats_keep_an_idle_stream(start_site):
     await client.until(lambda: m.Pong(42) in client.messages)
 
 
-@pytest.mark.parametrize("event_loop_policy", [asyncio.DefaultEventLoopPolicy()], ids=["asyncio"])
+@pytest.mark.asyncio(loop_factories=["asyncio"])
 @pytest.mark.parametrize("few", [0, heartbeat.MAX_STREAMS_FOR_COARSE_TIMER], ids=["many streams", "few streams"])
 @pytest.mark.parametrize("turn", [0.005, 0.02, 0.045])
 async def test_pings_stay_on_schedule_when_the_loop_is_slow(start_site, monkeypatch, few, turn):

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import msgpack
 import pytest
-import uvloop
 
 from sidecar.wire import messages as m
 from sidecar.wire.protocol import VERSIONS
@@ -15,10 +14,7 @@ from sidecar.wire.protocol import VERSIONS
 VECTORS = json.loads((Path(__file__).parents[3] / "vectors" / "wire_v1.json").read_text())
 PING, SYNC = 8, 20
 
-
-@pytest.fixture(params=["uvloop", "asyncio"])
-def event_loop_policy(request):
-    return uvloop.EventLoopPolicy() if request.param == "uvloop" else asyncio.DefaultEventLoopPolicy()
+pytestmark = pytest.mark.asyncio(loop_factories=["asyncio", "uvloop"])
 
 
 # -- delivering --------------------------------------------------------------------------------------------------------
