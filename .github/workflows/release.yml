@@ -54,13 +54,16 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: actions/setup-python@e797f83bcb11b83ae66e0230d6156d7c80228e7c # v6.0.0
+        with:
+          python-version-file: .python-version
       - name: Install the tools
         run: |
           sudo apt-get update -q && sudo apt-get install -qy buildah
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
           python3 -m venv .venv && .venv/bin/pip install -q 'tox>=4'
       - name: Build
-        run: sudo python3 -m statefulset.release images && sudo chown -R "$USER" out
+        run: sudo .venv/bin/python -m statefulset.release images && sudo chown -R "$USER" out
       - name: Start a store and an injected pod in these images
         run: sudo --preserve-env=CI,RAFTSAFE_LAYOUTS .venv/bin/tox run -e images -- -k "read_only or three_pods or test_pod"
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
@@ -82,6 +85,9 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: actions/setup-python@e797f83bcb11b83ae66e0230d6156d7c80228e7c # v6.0.0
+        with:
+          python-version-file: .python-version
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           pattern: images-*

@@ -87,8 +87,6 @@ def run(suite: Suite, root: Path, folder: Path, *, tenth: bool) -> Result:
 def _commands(suite: Suite, arguments: str, work: str) -> list[list[str]]:
     environment = suite.environment or suite.name
     tests = [sys.executable, "-m", "tox", "run", "--workdir", work, "-e", environment, "--", *shlex.split(arguments)]
-    if suite.python:
-        tests = ["tests/long/on-python", suite.python, environment, work]
     return [*([installer] for installer in suite.installers), tests]
 
 

@@ -34,8 +34,6 @@ class Suite:
     environment: str = ""
     """The tox environments, if they differ from the name."""
     seeds: int = 0
-    python: str = ""
-    """The version of conda-forge's Python. It lacks os.memfd_create and os.pidfd_open, and is run without root."""
     kubernetes: str = ""
     """The lab's version of Kubernetes, if it is not the default."""
 
@@ -64,7 +62,6 @@ SUITES: Final = (
     Suite("logins", "--jobs 2"),
     *map(Suite, ("exhaustive", "mutation", "daytwo", "delivery", "canary", "rotation", "soak")),
     *(Suite(f"upgrade-from-{release}", f"--from {release}", environment="upgrade") for release in RELEASES),
-    *(Suite(f"python-{each}", environment="all,model", python=each) for each in ("3.12", "3.13", "3.14")),
     Suite("lowest"),
     Suite("benchmarks", installers=(LAB,)),
     *(Suite(f"bench-{name}", "--quick", (LAB,)) for name in ("control", "admissions", "startup", "api")),

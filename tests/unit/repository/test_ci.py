@@ -131,10 +131,9 @@ def test_readme_of_the_tests_names_every_folder_and_only_what_exists():
     assert [*wrong_names(text), *wrong_links(page, text)] == []
 
 
-@pytest.mark.parametrize("script", [".ci/steps", "tests/long/on-python"])
-def test_the_user_nobody_inherits_no_directory_of_the_runner(script, tmp_path):
+def test_the_user_nobody_inherits_no_directory_of_the_runner(tmp_path):
     """GitHub's runners set some of these, and tox fails if it may not enter them."""
-    (command,) = re.findall(r"(env -C .*?) bash -c", (ROOT / script).read_text().replace("\\\n", ""))
+    (command,) = re.findall(r"(env -C .*?) bash -c", (ROOT / ".ci" / "steps").read_text().replace("\\\n", ""))
     (tmp_path / "home" / "source").mkdir(parents=True)
     names = ("CACHE_HOME", "CONFIG_HOME", "DATA_HOME", "STATE_HOME", "RUNTIME_DIR")
     env = {f"XDG_{name}": "/home/runner" for name in names} | {"work": str(tmp_path), "home": str(tmp_path / "home")}
@@ -147,6 +146,7 @@ declare -A PARTS=([all]="readme broken long lacking")
 id() { echo 0; }
 adopt_environment() { :; }
 step_programs() { :; }
+python_version() { :; }
 step_readme() { echo "E   this step passes"; }
 step_broken() { echo "E   the cause"; seq 1000; echo "the last words" >&2; return 1; }
 step_long() { seq 1000; }
