@@ -1,45 +1,71 @@
-"""Fuzzes one target with atheris. Coverage selects the inputs to keep, and mutate.py makes most of the mutations.
+"""A coverage-guided fuzzer: it keeps each input that reaches something new, and mutates the kept ones further.
 
-    python -m tests.model.fuzz.guided TARGET CORPUS_FOLDER FOUND_FOLDER SECONDS SEED
-
-libFuzzer exits with 0 when the time is up, and with 77 for a finding, whose input it saves in FOUND_FOLDER. __main__.py
-starts this program and reads its output.
+The project has its own loop because atheris rewrites bytecode, and refuses to run on Python 3.15.
 """
 
-from __future__ import annotations
-
 import random
-import sys
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
-import atheris
-
-with atheris.instrument_imports(include=["sidecar", "node"], enable_loader_override=False):
-    from .targets import TARGETS
-
-from .mutate import MAX_INPUT, mutate
+from .branches import PRODUCT, Feature, watching
+from .mutate import mutate
 
 
-def changed(data: bytes, size: int, seed: int) -> bytes:
-    rng = random.Random(seed)
-    return mutate(data, rng)[:size] if rng.random() < 0.6 else atheris.Mutate(data, size)
+class Finding(Exception):
+    """`data`: the input."""
+
+    def __init__(self, data: bytes, error: BaseException) -> None:
+        super().__init__(f"{type(error).__name__}: {error}")
+        self.data = data
 
 
-def main() -> None:
-    name, corpus, found, seconds, seed = sys.argv[1:]
-    target, _ = TARGETS[name]
-    options = [
-        corpus,
-        f"-max_total_time={seconds}",
-        f"-seed={seed}",
-        f"-max_len={MAX_INPUT}",
-        f"-artifact_prefix={found}/",
-        "-print_final_stats=1",
-        "-timeout=10",
-        "-rss_limit_mb=1024",
-    ]
-    atheris.Setup([sys.argv[0], *options], target, custom_mutator=changed)
-    atheris.Fuzz()
+@dataclass(frozen=True)
+class Coverage:
+    edges: int
+    features: int
+
+    @classmethod
+    def of(cls, features: set[Feature]) -> Coverage:
+        return cls(len({edge for edge, _ in features}), len(features))
 
 
-if __name__ == "__main__":
-    main()
+@dataclass(frozen=True)
+class Outcome:
+    executions: int
+    of_corpus: Coverage
+    reached: Coverage
+
+
+def run(
+    target: Callable[[bytes], None],
+    corpus: Sequence[bytes],
+    seed: int,
+    *,
+    count: int = 0,
+    seconds: float = 0,
+    watched: tuple[str, ...] = PRODUCT,
+) -> Outcome:
+    """Tries the corpus, then mutations, until both `count` inputs and `seconds` are reached. Raises Finding."""
+    rng, kept = random.Random(seed), list(corpus)
+    known: set[Feature] = set()
+    deadline = time.monotonic() + seconds
+    with watching(watched) as branches:
+
+        def features_of(data: bytes) -> set[Feature]:
+            try:
+                target(data)
+            except Exception as error:
+                raise Finding(data, error) from error
+            return branches.take_features()
+
+        for data in corpus:
+            known |= features_of(data)
+        executions, of_corpus = len(corpus), Coverage.of(known)
+        while executions < count or time.monotonic() < deadline:
+            data = mutate(rng.choice(kept), rng)
+            if new := features_of(data) - known:
+                known |= new
+                kept.append(data)
+            executions += 1
+    return Outcome(executions, of_corpus, Coverage.of(known))

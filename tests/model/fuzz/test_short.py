@@ -8,7 +8,7 @@ import pytest
 
 from sidecar.wire import frames, names
 
-from . import mutate, seeded, targets
+from . import guided, mutate, targets
 from .targets import TARGETS
 
 SEED = 20240607
@@ -18,13 +18,21 @@ COUNT = 1500
 @pytest.mark.parametrize("name", list(TARGETS))
 def test_nothing_but_a_protocol_error(name: str) -> None:
     target, corpus = TARGETS[name]
-    assert seeded.run(target, corpus, SEED, count=COUNT) == COUNT, f"seed {SEED}"
+    outcome = guided.run(target, corpus, SEED, count=COUNT)
+    assert outcome.executions == COUNT
+    assert outcome.reached.edges > outcome.of_corpus.edges > 0
 
 
 def test_a_seed_is_the_same_inputs_again() -> None:
     def inputs(seed: int) -> list[bytes]:
         seen: list[bytes] = []
-        seeded.run(seen.append, TARGETS["session"][1], seed, count=300)
+        target, corpus = TARGETS["session"]
+
+        def recorded(data: bytes) -> None:
+            seen.append(data)
+            target(data)
+
+        guided.run(recorded, corpus, seed, count=300)
         return seen
 
     assert inputs(1) == inputs(1) != inputs(2)
@@ -61,6 +69,30 @@ def test_a_check_that_raises_something_else_is_found(
 
     monkeypatch.setattr(where, what, careless)
     target, corpus = TARGETS[name]
-    with pytest.raises(seeded.Finding) as found:
-        seeded.run(target, corpus, SEED, count=COUNT)
+    with pytest.raises(guided.Finding) as found:
+        guided.run(target, corpus, SEED, count=COUNT)
     assert "careless" in str(found.value) and found.value.data
+
+
+def bug_behind_six_checks(data: bytes) -> None:
+    """Each check has its own branch. A mutation makes at most four changes, so none passes all six from zeros."""
+    if data[0] < 192:
+        return
+    if data[1] < 192:
+        return
+    if data[2] < 192:
+        return
+    if data[3] < 192:
+        return
+    if data[4] < 192:
+        return
+    if data[5] < 192:
+        return
+    raise KeyError("planted")
+
+
+def test_coverage_leads_to_a_bug_that_blind_mutation_misses() -> None:
+    zeros, count = [bytes(mutate.CONTROL)], 10_000
+    guided.run(bug_behind_six_checks, zeros, SEED, count=count, watched=())
+    with pytest.raises(guided.Finding, match="planted"):
+        guided.run(bug_behind_six_checks, zeros, SEED, count=count, watched=(__file__,))
