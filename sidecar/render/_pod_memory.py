@@ -36,7 +36,8 @@ def run(render: Callable[[], bytes]) -> bytes:
     wanted = _UNMEASURED_BYTES
     granted = wanted
     while granted == wanted:
-        # Without memory, an import or a function of C can also fail with the other two errors.
+        # Without memory, a function of C can also fail with SystemError. ImportError comes from the one import that
+        # _preload.py cannot foresee: that of a codec, if the template computes the name of the method `encode`.
         with contextlib.suppress(MemoryError, ImportError, SystemError), _growth_limit(granted):
             return render()
         gc.collect()

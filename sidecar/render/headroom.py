@@ -29,8 +29,8 @@ _SIDECAR_BYTES: Final = 3 << 20
 """For what the sidecar receives meanwhile, including the rendered files."""
 _HTTP_BYTES: Final = 12 << 20
 """For the process of a notification or health check, which can start at any time. The rest of its size is shared."""
-_ORDINARY_BYTES: Final = 10 << 20
-"""What Jinja2 and an ordinary template need, besides six times the input."""
+_ORDINARY_BYTES: Final = 6 << 20
+"""What an ordinary template needs once Jinja2 is imported, besides six times the input."""
 
 
 def allowance(free_bytes: int, input_bytes: int, sends_http: bool) -> int:

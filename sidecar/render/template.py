@@ -34,7 +34,7 @@ from typing import Any, Final
 import msgpack
 
 from sidecar import memory
-from sidecar.render import _inputs, _pod_memory, formats, headroom, literals
+from sidecar.render import _inputs, _pod_memory, _preload, formats, headroom, literals
 from sidecar.render.formats import MAX_RENDERED_BYTES, RenderError
 from sidecar.render.values import (
     NOT_DATA,
@@ -404,14 +404,19 @@ def render_all(
     return contents, dropped, failed
 
 
-def confine(input_bytes: int) -> None:
-    """Limit this process's CPU time and memory, forbid writing files, and make it the OOM killer's first choice."""
+def confine(input_bytes: int, prepare: Callable[[], None] = lambda: None) -> None:
+    """Limit this process's CPU time and memory, forbid writing files, and make it the OOM killer's first choice.
+
+    `prepare` is called when the process is protected, but has no limits yet.
+    """
     with contextlib.suppress(OSError), open("/proc/self/oom_score_adj", "w", encoding="ascii") as file:
         file.write("1000")  # first, because block_inspection() makes root the owner of /proc/self
     memory.block_inspection()
+    prepare()
+    data_bytes = headroom.data_limit(input_bytes, os.environ)
     resource.setrlimit(resource.RLIMIT_CPU, (MAX_CPU_SECONDS, _MAX_CPU_SECONDS_WITH_RETRIES))
     resource.setrlimit(resource.RLIMIT_AS, (MAX_MEMORY_BYTES + 6 * input_bytes,) * 2)
-    if (data_bytes := headroom.data_limit(input_bytes, os.environ)) is not None:
+    if data_bytes is not None:
         resource.setrlimit(resource.RLIMIT_DATA, (data_bytes, data_bytes))
     resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
 
@@ -419,7 +424,7 @@ def confine(input_bytes: int) -> None:
 def main() -> None:
     """Render the templates that stdin describes, and write the result to stdout."""
     data = sys.stdin.buffer.read()
-    confine(len(data))
+    confine(len(data), prepare=lambda: _preload.import_for(data))
     request: tuple[str, Mapping[str, Mapping[str, bytes]], list[Source], list[str]] = msgpack.unpackb(data)
     sys.stdout.buffer.write(msgpack.packb(render_all(*request, run=_pod_memory.run)))
     sys.stdout.buffer.flush()
