@@ -77,6 +77,7 @@ def _serve(settings: Settings) -> int:
             f"{_swap.REMEDY} in raftsafe.io/resources; see {DOCS}/clusters.md#swap"
         )
     memory.limit_resolver_threads()
+    memory.import_traceback_lightly()
     from sidecar import client
     from sidecar.files import volume
     from sidecar.settings import replacement

@@ -217,9 +217,11 @@ class Client:
         if isinstance(error, OSError):
             log(f"network: {describe_error(error)}")  # from a closing transport; the session handles other failures
             return
-        frames = traceback.extract_tb(error.__traceback__) if error is not None else []
+        frames = list(traceback.walk_tb(error.__traceback__)) if error is not None else []
         # List the six innermost frames, starting with the one that raised.
-        where = " < ".join(f"{os.path.basename(frame.filename)}:{frame.lineno}" for frame in reversed(frames[-6:]))
+        where = " < ".join(
+            f"{os.path.basename(frame.f_code.co_filename)}:{line}" for frame, line in reversed(frames[-6:])
+        )
         log(f"internal error, {type(error).__name__} at {where or 'an unknown location'}; the current files are kept")
         if not self._exit_code.done():
             self._exit_code.set_result(EX_SOFTWARE)

@@ -10,9 +10,11 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import importlib
 import math
 import os
 import resource
+import sys
 from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING, Final
 
@@ -132,6 +134,20 @@ def resident_kib() -> int:
             return next((int(line.split()[1]) for line in file if line.startswith("VmRSS:")), 0)
     except (OSError, ValueError, IndexError):
         return 0
+
+
+def import_traceback_lightly() -> None:
+    """Import `traceback`, and defer each of its own imports until it is used. Call this before importing asyncio.
+
+    asyncio needs the module only to print tracebacks, which the sidecar never does. Its imports, such as pathlib and
+    tokenize, would cost every pod 0.5 MiB.
+    """
+    mode = sys.get_lazy_imports()
+    sys.set_lazy_imports("all")
+    try:
+        importlib.import_module("traceback")
+    finally:
+        sys.set_lazy_imports(mode)
 
 
 def limit_resolver_threads() -> None:

@@ -45,6 +45,8 @@ NOT_FOR_PLAIN_PODS = {
     "random",
     "shutil",
     "tempfile",
+    "textwrap",
+    "tokenize",
     "urllib",
 }
 
