@@ -13,8 +13,8 @@ def run(main: Callable[[], None]) -> None:
     """Call `main`, and end the process with its exit code, without freeing the interpreter or any library.
 
     `safe` abandons a request at its deadline, and safe-control does not wait for its watches. Such a thread can crash
-    the process while Python frees the interpreter (CPython issue 108987), or while OpenSSL frees its own state. The
-    caller would see SIGSEGV, and take an acknowledged write for a failed one.
+    the process while OpenSSL frees its own state at exit. The caller would see SIGSEGV, and take an acknowledged write
+    for a failed one.
 
     Python still joins the threads that are not daemons, and runs the exit handlers that `main` has registered. It does
     not close open files, so `main` must close those that it writes.

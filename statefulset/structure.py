@@ -57,8 +57,7 @@ def line_of(text: str, number: int) -> str:
 def check_json(text: str, nodes: int) -> None:
     """Raises TooComplexError if a JSON parser would build more than about this many values.
 
-    Raises RecursionError beyond the recursion limit, as Python 3.11's parser does. Later ones go deeper than code can
-    follow.
+    Raises RecursionError beyond the recursion limit, because Python's parser goes deeper than code can follow.
     """
     # Each comma or opening bracket adds about one value. The quick count includes those inside strings, so only if it
     # exceeds the limit are they counted again without the strings.

@@ -340,7 +340,7 @@ class Connection(asyncio.Protocol):
                 self._close()
 
     def _close(self) -> None:
-        # Close only once: after a second close, asyncio's transport can no longer be aborted (Python 3.11.2).
+        # Close only once: after a second close, asyncio's TLS transport can no longer be aborted.
         if self._transport is not None and not self._transport.is_closing():
             self._transport.close()
 

@@ -98,8 +98,8 @@ class GrpcPlugin:
         try:
             async with asyncio.timeout(self._timeout), Channel(path=str(self._socket)) as channel:
                 call = UnaryUnaryMethod(channel, f"/v2.KeyManagementService/{method}", request, response)
-                # If the connection is lost, grpclib cancels the calling task and never takes that back. On Python
-                # 3.11.2, that task's next timeout would then end it, so the call gets a task of its own.
+                # If the connection is lost, grpclib cancels the calling task and never takes that back. The call
+                # gets a task of its own, so that the caller's does not count as being cancelled from then on.
                 return await asyncio.create_task(call(request(**fields)))
         except TimeoutError:
             cause = f"did not respond to {method} within {self._timeout:g} s"

@@ -215,7 +215,7 @@ def api_context(ca_file: str | Path | None) -> ssl.SSLContext:
     """Return a TLS context that verifies the API server's certificate chain and name as client-go does.
 
     Every certificate in the file is a trust anchor, even an intermediate CA. A CA does not have to follow RFC 5280
-    strictly, as Python 3.13 and later would require.
+    strictly, as Python's default context would require.
     """
     context = ssl.create_default_context(cafile=ca_file)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT

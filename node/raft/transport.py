@@ -209,8 +209,6 @@ class PeerTransport:
         last_error = OSError(f"{name} has no address")
         for host in hosts:
             try:
-                # Not wait_for: in Python 3.11 it swallows a cancellation that comes when the connection has just been
-                # made, and a stopped transport would keep dialing.
                 async with asyncio.timeout(DIAL_TIMEOUT_SECONDS):
                     _, connection = await self.loop.create_connection(
                         lambda: Connection(self, name), host, port, ssl=context, server_hostname=name

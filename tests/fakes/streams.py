@@ -76,8 +76,7 @@ def _accept(handler: BaseHTTPRequestHandler, protocol: str) -> None:
 
 
 class _Pump:
-    """Copies both directions in one thread, because in Python 3.11 a TLS socket breaks if one thread reads while
-    another writes."""
+    """Copies both directions in one thread, because OpenSSL does not let two threads use a connection at once."""
 
     def __init__(self, client: Any, far: socket.socket) -> None:
         self._client, self._far = client, far

@@ -40,7 +40,7 @@ STORES.append(("store_v2_names", "with-snapshot"))
 def unpacked(name: str, folder: Path) -> Path:
     """`name`: as in "store_v1/log-only"."""
     with tarfile.open(VECTORS / f"{name}.tar.gz") as archive:
-        archive.extractall(folder, **({"filter": "data"} if hasattr(tarfile, "data_filter") else {}))  # not in 3.11.2
+        archive.extractall(folder, filter="data")
     return folder
 
 
@@ -49,7 +49,7 @@ def same(found: Any, wanted: Any) -> bool:
     if isinstance(wanted, dict):
         return isinstance(found, dict) and all(key in found and same(found[key], wanted[key]) for key in wanted)
     if isinstance(wanted, list):
-        return isinstance(found, list) and len(found) == len(wanted) and all(map(same, found, wanted))
+        return isinstance(found, list) and len(found) == len(wanted) and all(map(same, found, wanted, strict=True))
     return type(found) is type(wanted) and bool(found == wanted)
 
 

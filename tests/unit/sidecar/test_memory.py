@@ -10,7 +10,7 @@ import pytest
 
 from sidecar import memory
 
-PYTHON, SPACED = "/usr/bin/python3.11", "/usr/lib/lib with space.so"
+PYTHON, SPACED = "/usr/bin/python3", "/usr/lib/lib with space.so"
 
 
 def mapping(start, flags, file, anonymous=0, swap=0):

@@ -17,7 +17,7 @@ import ctypes, resource
 resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 ctypes.pythonapi.Py_AtExit(ctypes.CDLL(None).abort)
 """
-"""A real thread causes such a crash once in some hundred runs, and only with some versions of Python or OpenSSL."""
+"""A real thread causes such a crash once in some hundred runs, and only with some versions of OpenSSL."""
 
 SAFE = {"script": [INSTALLED], "module": [sys.executable, "-m", "statefulset.cli"]}
 CONTROL = {

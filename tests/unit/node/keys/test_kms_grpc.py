@@ -124,7 +124,7 @@ async def test_absent_hung_or_malformed_plugin_is_reported(socket):
 
 
 async def test_a_plugin_that_exits_during_a_call_does_not_cancel_the_caller(socket):
-    """On Python 3.11.2, the caller's next timeout would be a cancellation, which stops the node."""
+    """grpclib cancels the task that makes the call, and never takes that back."""
 
     async def exit_after_the_request(reader, writer):
         await reader.read(1)
@@ -134,9 +134,6 @@ async def test_a_plugin_that_exits_during_a_call_does_not_cancel_the_caller(sock
     async with await asyncio.start_unix_server(exit_after_the_request, socket):
         with pytest.raises(KmsError):
             await GrpcPlugin(socket, timeout=30).status()
-    with pytest.raises(TimeoutError):
-        async with asyncio.timeout(0):
-            await asyncio.Event().wait()
     assert asyncio.current_task().cancelling() == 0
 
 

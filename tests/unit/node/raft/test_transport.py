@@ -189,7 +189,7 @@ async def test_dialing_tries_the_other_ip_family_if_one_drops_packets(monkeypatc
 
 
 async def test_stop_during_a_connection_attempt_ends_the_dialing(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Python 3.11's wait_for swallows a cancellation that meets its result; the transport then dialled for ever."""
+    """If a cancellation that meets the attempt's result were swallowed, the transport would dial for ever."""
     loop = asyncio.get_running_loop()
     made: asyncio.Future[Any] = loop.create_future()
     asked = asyncio.Event()

@@ -44,7 +44,7 @@ def shake_hands(client, server, name):
 
 @pytest.mark.parametrize(("name", "passes"), [(NAME, True), ("another.name", False)])
 def test_handmade_ca_is_trusted_and_names_are_checked(tmp_path, name, passes):
-    """Without key usage, and with basic constraints that are not critical: Python 3.13 refuses it by itself."""
+    """Without key usage, and with basic constraints that are not critical: by default, Python refuses it."""
     authority, key = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP256R1())
     ca, pem = tmp_path / "ca.crt", tmp_path / "server.pem"
     ca.write_bytes(certificate("ca", authority, "ca", authority, x509.BasicConstraints(ca=True, path_length=None)))
