@@ -1,4 +1,4 @@
-# Fails when the pinned base image has a newer build, or a locked package has a known vulnerability.
+# Fails when the pinned base image or Python has a newer build, or a locked package has a known vulnerability.
 # What to do then: .github/CONTRIBUTING.md, "Making a release".
 name: dependencies
 on:
@@ -14,7 +14,7 @@ concurrency:
 
 jobs:
   audit:
-    name: base image and locked packages
+    name: base image, Python and locked packages
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:

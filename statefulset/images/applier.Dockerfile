@@ -6,9 +6,13 @@ ARG BASE=docker.io/library/debian:trixie-slim@sha256:d7e12182ce18b85b93007c1dedf
 FROM ${BASE} AS debian
 # The base is pinned, so the upgrade brings the fixes for the packages that it already has, such as libc and OpenSSL.
 RUN apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get upgrade -qy \
- && apt-get install -qy --no-install-recommends binutils ca-certificates python3 python3-pip python3-venv
-COPY statefulset/images/system /build/
-RUN /build/system /system
+ && apt-get install -qy --no-install-recommends binutils ca-certificates libexpat1 libffi8 libmpdec4 python3-venv
+# The path of a CA certificate, if the package index uses a private CA.
+ARG PIP_CERT
+COPY statefulset/images/python statefulset/images/python.sha256 statefulset/images/fetch-python statefulset/images/fetch.lock /build/
+RUN cd /build && ./python
+COPY statefulset/images/system statefulset/images/extensions /build/
+RUN /build/system /system && chroot /system /usr/local/bin/python3 -B - < /build/extensions
 
 FROM scratch AS system
 COPY --from=debian /system /
@@ -18,8 +22,8 @@ COPY statefulset/images/libpq /build/
 RUN /build/libpq /system /libpq
 
 FROM debian AS build
-# The path of a CA certificate, if the package index uses a private CA.
 ARG PIP_CERT
+ENV PIP_DISABLE_PIP_VERSION_CHECK=1
 WORKDIR /build
 COPY statefulset/images/packages statefulset/images/build.lock statefulset/images/applier.lock ./
 RUN ./packages applier.lock
@@ -29,11 +33,11 @@ COPY sidecar sidecar
 COPY statefulset statefulset
 # The applier does not use the sidecar's packages, which every installation of raftsafe brings.
 RUN mkdir docs && tools/bin/pip wheel -q --no-cache-dir --no-deps --no-build-isolation -w dist . \
- && pip --python /opt/raftsafe/bin/python install -q --no-cache-dir --no-compile --no-deps dist/*.whl \
- && pip --python /opt/raftsafe/bin/python uninstall -qq -y msgpack uvloop \
+ && tools/bin/pip --python /opt/raftsafe/bin/python install -q --no-cache-dir --no-compile --no-deps dist/*.whl \
+ && tools/bin/pip --python /opt/raftsafe/bin/python uninstall -qq -y msgpack uvloop \
  && statefulset/images/prune applier /opt/raftsafe/lib/python3*/site-packages \
  && cd /opt/raftsafe && rm bin/safe bin/safe-node bin/safe-control bin/safe-sidecar \
- && python3 -m compileall -q --invalidation-mode unchecked-hash /opt/raftsafe/lib
+ && bin/python -m compileall -q --invalidation-mode unchecked-hash /opt/raftsafe/lib
 COPY --from=libpq /libpq /image
 RUN mkdir /image/opt && mv /opt/raftsafe /image/opt
 

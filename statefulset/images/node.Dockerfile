@@ -6,16 +6,20 @@ ARG BASE=docker.io/library/debian:trixie-slim@sha256:d7e12182ce18b85b93007c1dedf
 FROM ${BASE} AS debian
 # The base is pinned, so the upgrade brings the fixes for the packages that it already has, such as libc and OpenSSL.
 RUN apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get upgrade -qy \
- && apt-get install -qy --no-install-recommends binutils ca-certificates python3 python3-pip python3-venv
-COPY statefulset/images/system /build/
-RUN /build/system /system
+ && apt-get install -qy --no-install-recommends binutils ca-certificates libexpat1 libffi8 libmpdec4 python3-venv
+# The path of a CA certificate, if the package index uses a private CA.
+ARG PIP_CERT
+COPY statefulset/images/python statefulset/images/python.sha256 statefulset/images/fetch-python statefulset/images/fetch.lock /build/
+RUN cd /build && ./python
+COPY statefulset/images/system statefulset/images/extensions /build/
+RUN /build/system /system && chroot /system /usr/local/bin/python3 -B - < /build/extensions
 
 FROM scratch AS system
 COPY --from=debian /system /
 
 FROM debian AS build
-# The path of a CA certificate, if the package index uses a private CA.
 ARG PIP_CERT
+ENV PIP_DISABLE_PIP_VERSION_CHECK=1
 WORKDIR /build
 COPY statefulset/images/packages statefulset/images/build.lock statefulset/images/node.lock ./
 RUN ./packages node.lock
@@ -24,7 +28,7 @@ COPY node node
 COPY sidecar sidecar
 COPY statefulset statefulset
 RUN mkdir docs && tools/bin/pip wheel -q --no-cache-dir --no-deps --no-build-isolation -w dist . \
- && pip --python /opt/raftsafe/bin/python install -q --no-cache-dir --no-compile --no-deps dist/*.whl \
+ && tools/bin/pip --python /opt/raftsafe/bin/python install -q --no-cache-dir --no-compile --no-deps dist/*.whl \
  && statefulset/images/prune node /opt/raftsafe/lib/python3*/site-packages \
  && rm /opt/raftsafe/bin/safe-applier \
  && /opt/raftsafe/bin/python -B -P statefulset/images/bytecode

@@ -6,9 +6,13 @@ ARG BASE=docker.io/library/debian:trixie-slim@sha256:d7e12182ce18b85b93007c1dedf
 FROM ${BASE} AS debian
 # The base is pinned, so the upgrade brings the fixes for the packages that it already has, such as libc and OpenSSL.
 RUN apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get upgrade -qy \
- && apt-get install -qy --no-install-recommends binutils ca-certificates python3 python3-pip python3-venv
-COPY statefulset/images/system /build/
-RUN /build/system /system
+ && apt-get install -qy --no-install-recommends binutils ca-certificates libexpat1 libffi8 libmpdec4 python3-venv
+# The path of a CA certificate, if the package index uses a private CA.
+ARG PIP_CERT
+COPY statefulset/images/python statefulset/images/python.sha256 statefulset/images/fetch-python statefulset/images/fetch.lock /build/
+RUN cd /build && ./python
+COPY statefulset/images/system statefulset/images/extensions /build/
+RUN /build/system /system && chroot /system /usr/local/bin/python3 -B - < /build/extensions
 
 FROM scratch AS system
 COPY --from=debian /system /
@@ -22,8 +26,8 @@ RUN mkdir -p /launcher/libexec /launcher/share/doc/musl \
  && cp /usr/share/doc/musl-dev/copyright /launcher/share/doc/musl
 
 FROM debian AS build
-# The path of a CA certificate, if the package index uses a private CA.
 ARG PIP_CERT
+ENV PIP_DISABLE_PIP_VERSION_CHECK=1
 WORKDIR /build
 COPY statefulset/images/packages statefulset/images/build.lock statefulset/images/sidecar.lock ./
 RUN ./packages sidecar.lock
@@ -32,11 +36,11 @@ COPY node node
 COPY sidecar sidecar
 COPY statefulset statefulset
 RUN mkdir docs && tools/bin/pip wheel -q --no-cache-dir --no-deps --no-build-isolation -w dist . \
- && pip --python /opt/raftsafe/bin/python install -q --no-cache-dir --no-compile --no-deps dist/*.whl \
+ && tools/bin/pip --python /opt/raftsafe/bin/python install -q --no-cache-dir --no-compile --no-deps dist/*.whl \
  && statefulset/images/prune sidecar /opt/raftsafe/lib/python3*/site-packages \
  && cd /opt/raftsafe && rm bin/safe bin/safe-node bin/safe-control bin/safe-applier \
  && mkdir libexec && mv bin/safe-sidecar libexec && install -m 755 /build/statefulset/images/safe-sidecar bin \
- && python3 -m compileall -q --invalidation-mode unchecked-hash /opt/raftsafe/lib
+ && bin/python -m compileall -q --invalidation-mode unchecked-hash /opt/raftsafe/lib
 COPY --from=launcher /launcher /opt/raftsafe
 
 FROM system

@@ -94,8 +94,8 @@ def patched(folder: Path, source: Path = ROOT, names: Sequence[str] = ()) -> lis
             install(name, source, site)
             _adapt_launchers(source, root / "opt/raftsafe/bin")
             for package in (each for each in PACKAGES if (site / each).is_dir()):
-                compiling = ["/usr/bin/python3", "-m", "compileall", "-q", "--invalidation-mode", "unchecked-hash"]
-                run("chroot", root, *compiling, f"/{site.relative_to(root)}/{package}")
+                compiling = ["-m", "compileall", "-q", "--invalidation-mode", "unchecked-hash"]
+                run("chroot", root, "/opt/raftsafe/bin/python", *compiling, f"/{site.relative_to(root)}/{package}")
         return archive
 
     folder.mkdir(parents=True, exist_ok=True)

@@ -54,11 +54,19 @@ def imported(*folders: str) -> set[str]:
     return {canonicalize_name(found[module][0]) for module in foreign}
 
 
-@pytest.mark.parametrize("name", [*EXTRAS, "build", "materials"])
+@pytest.mark.parametrize("name", [*EXTRAS, "build", "fetch", "materials"])
 def test_every_package_comes_by_version_and_hash(name):
     entries = re.split(r"\n(?=\S)", (IMAGES / f"{name}.lock").read_text().strip())
     assert len(entries) == len(locked(name)) > 0
     assert all("--hash=sha256:" in entry for entry in entries)
+
+
+def test_both_architectures_pin_the_same_release_of_the_project_s_python():
+    series = re.escape((ROOT / ".python-version").read_text().strip())
+    pin = rf"^[0-9a-f]{{64}}  (\S+)/python-({series}\.\d+)-\w+_cp\d+\.conda$"
+    versions = dict(re.findall(pin, (IMAGES / "python.sha256").read_text(), re.M))
+    assert versions.keys() == {"linux-64", "linux-aarch64"}
+    assert versions["linux-64"] == versions["linux-aarch64"]
 
 
 @pytest.mark.parametrize("name", EXTRAS)
@@ -130,10 +138,7 @@ for name in sys.argv[1].split(","):
     ],
 )
 def test_what_an_image_runs_can_be_imported_with_what_is_locked_for_it(image, modules):
-    older = (
-        ["typing-extensions"] if sys.version_info < (3, 13) else []
-    )  # aiohttp's packages need it there, the images' not
-    command = [sys.executable, "-c", ONLY, modules, *locked(image), *older]
+    command = [sys.executable, "-c", ONLY, modules, *locked(image)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stderr[-600:]
 
