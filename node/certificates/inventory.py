@@ -51,7 +51,7 @@ class Inventory:
         taken = {pair.key for pair in named_alike}
         for pair in matching:
             is_meant = pair in named_alike or not (pair.key in taken or pairs.is_named_for_trust(pair.certificate))
-            if is_meant and (pair.loads or all(map(_is_readable, pair, (Half.CERTIFICATE, Half.KEY)))):
+            if is_meant and (pair.loads or all(map(_is_readable, pair, (Half.CERTIFICATE, Half.KEY), strict=True))):
                 yield pair
 
     def _matching_pairs(self) -> Iterator[Pair]:

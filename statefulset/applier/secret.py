@@ -103,7 +103,7 @@ def interpret(fields: Mapping[str, bytes], own: Login, settings: Settings) -> Se
         user_field = _choose(generated, "user", settings.user_field, filter(_is_user_field, generated))
         users = [_line(fields[user_field + slot], "a user name") for slot in _SLOTS]
         original, prefix = _names(users, settings)
-    logins = tuple(dict.fromkeys(map(Login, users, passwords)))
+    logins = tuple(dict.fromkeys(map(Login, users, passwords, strict=True)))
     if not kept_user and len(logins) != len(set(users)):
         raise _refused("a new password needs a new user name", "generate both fields, or change both")
     if own.user == original or own.user.startswith(prefix):

@@ -39,4 +39,4 @@ def assign(namespace: str, pods: Sequence[str]) -> tuple[Assignment, ...]:
     multi_field, common, _ = secrets_of_pod(namespace, pods[0])
     # The third secret of each pod is its own.
     own = tuple(secrets_of_pod(namespace, pod)[2] for pod in pods)
-    return tuple(map(Assignment, WRITE_PERIODS_SECONDS, ((multi_field,), (common,), own)))
+    return tuple(map(Assignment, WRITE_PERIODS_SECONDS, ((multi_field,), (common,), own), strict=True))

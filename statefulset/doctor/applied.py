@@ -35,7 +35,7 @@ def _contains(live: Any, applied: Any) -> bool:
         return all(_contains((live or {}).get(key), value) for key, value in applied.items())
     if isinstance(applied, list):
         items = live or []
-        return len(items) == len(applied) and all(map(_contains, items, applied))
+        return len(items) == len(applied) and all(map(_contains, items, applied, strict=True))
     # Scalars match if they are equal, are both empty, or are the same quantity in different spellings.
     return bool(live == applied or not (live or applied)) or _milli_units(live) == _milli_units(applied) != 0
 

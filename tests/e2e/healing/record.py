@@ -104,4 +104,4 @@ def markdown(head: Sequence[str], body: Iterable[Sequence[str]]) -> str:
     """Format a Markdown table with aligned columns."""
     rows = [head, ("---",) * len(head), *body]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return "\n".join(f"| {' | '.join(map(str.ljust, row, widths))} |" for row in rows)
+    return "\n".join(f"| {' | '.join(map(str.ljust, row, widths, strict=True))} |" for row in rows)

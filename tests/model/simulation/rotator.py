@@ -86,4 +86,4 @@ class Rotator:
             if canary.undone and (base := record.find(canary.before)) is not None:
                 assert record.sealed == base.sealed, f"undone to another value than the one before: {canary}"
         for before, after in itertools.pairwise(due):
-            assert all(map(int.__le__, before, after)), f"a pod goes back: {before}, then {after}"
+            assert all(map(int.__le__, before, after, strict=True)), f"a pod goes back: {before}, then {after}"

@@ -132,5 +132,5 @@ def contains(found: Any, wanted: Any, field: str = "") -> bool:
             key in found and contains(found[key], wanted[key], key) for key in wanted
         )
     if isinstance(wanted, list):
-        return isinstance(found, list) and len(found) == len(wanted) and all(map(contains, found, wanted))
+        return isinstance(found, list) and len(found) == len(wanted) and all(map(contains, found, wanted, strict=True))
     return bool(found == wanted)

@@ -161,7 +161,7 @@ def _is_part(declared: object, live: object) -> bool:
     if isinstance(declared, dict) and isinstance(live, dict):
         return all(_is_part(value, live.get(key)) for key, value in declared.items())
     if isinstance(declared, list) and isinstance(live, list):
-        return len(declared) == len(live) and all(map(_is_part, declared, live))
+        return len(declared) == len(live) and all(map(_is_part, declared, live, strict=True))
     return declared == live or not (declared or live)
 
 
@@ -176,7 +176,7 @@ def _unchangeable(session: Session, sources: Sequence[Object]) -> list[Object]:
             continue
         try:
             live = session.get(_RUN_ONCE[source.kind].one(source.namespace, source.name))
-        except (UnavailableError, ForbiddenError):
+        except UnavailableError, ForbiddenError:
             continue  # listing this kind has failed too, which is reported
         # With this option, Argo CD deletes the object and creates it again.
         is_recreated = "Force=true" in source.annotations.get("argocd.argoproj.io/sync-options", "")
@@ -206,5 +206,5 @@ def _daemon_count(session: Session, scene: Scene, source: Object) -> int | Unkno
         return sum(not scheduling.why_not(source.template["spec"], each) for each in machines)
     except (UnavailableError, ForbiddenError) as error:
         return _unknown(error, "you may not read nodes")
-    except (KeyError, TypeError, AttributeError):
+    except KeyError, TypeError, AttributeError:
         return Unknown("its pod template is not valid")

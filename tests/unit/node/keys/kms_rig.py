@@ -4,6 +4,7 @@ crash before or after any Encrypt and any write."""
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import os
 import shutil
@@ -57,7 +58,7 @@ class MemoryKms:
     async def decrypt(self, wrapped):
         try:
             return self._key(wrapped.key_id).open(wrapped.annotations["nonce.example.com"], wrapped.ciphertext, b"")
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             raise KmsError("the KMS plugin cannot decrypt that") from None
 
 
@@ -173,10 +174,8 @@ class Rig:
         """While the other nodes go on, and time passes."""
 
         async def request():
-            try:
+            with contextlib.suppress(Crash):
                 await self.nodes[name].switch.turn(enabled, 4.0)
-            except* Crash:
-                pass
 
         asked = asyncio.ensure_future(request())
         while not (await asyncio.wait([asked], timeout=0.001))[0]:
