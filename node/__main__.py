@@ -183,7 +183,7 @@ def convert_identity(options: argparse.Namespace) -> None:
     harden()
     try:
         files = run_event_loop(converted(msgspec.json.decode(sys.stdin.buffer.read(2 << 20), type=dict[str, bytes])))
-    except (msgspec.DecodeError, KeyError):
+    except msgspec.DecodeError, KeyError:
         raise Fatal("standard input is not the data of an identity Secret, as JSON") from None
     sys.stdout.buffer.write(msgspec.json.encode(files))
 

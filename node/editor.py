@@ -184,7 +184,7 @@ class Editor:
             stored = Edited(self.decrypt(version), version.attributes, version.rotation)
             try:
                 return self._with_logins_in_use(record, stored, version, beside)
-            except (Rejected, Retry):  # a pod has turned up with an older login since the version was accepted
+            except Rejected, Retry:  # a pod has turned up with an older login since the version was accepted
                 return stored
 
         if settled.version != released.version:

@@ -24,7 +24,7 @@ def check(folder: Path) -> None:
     """Raise Fatal if this release cannot read the store in `folder`."""
     try:
         level, _, release = (folder / FILE_NAME).read_text("ascii").strip().partition(" ")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return  # the first release wrote no such file, and the log has the level too
     # This version can read every level of a release that it knows, so a higher number there is a flipped bit.
     if level.isdecimal() and release not in levels.RELEASES.values():

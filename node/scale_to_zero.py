@@ -52,7 +52,7 @@ class ScaleToZero:
                 await asyncio.gather(*(self._delete(name, uid) for name, uid in pods.items()))
         except ApiUnavailable as error:
             log.warning("the StatefulSet is scaled to 0, but the API server did not delete its pods: %s", error)
-        except (ValueError, LookupError, TypeError, AttributeError):
+        except ValueError, LookupError, TypeError, AttributeError:
             log.warning("cannot check whether the StatefulSet is scaled to 0: the API server's response is invalid")
 
     async def _read_if_scaled_to_zero(self) -> Any:

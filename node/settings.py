@@ -245,7 +245,7 @@ def own_issuer(path: Path) -> str:
         # A JWT is header.claims.signature, each in URL-safe base64 without padding.
         claims = path.read_bytes()[:MAX_TOKEN].split(b".")[1]
         issuer = json.loads(base64.urlsafe_b64decode(claims + b"=" * (-len(claims) % 4)))["iss"]
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         issuer = None
     if not isinstance(issuer, str) or not issuer.startswith("https://"):
         raise Fatal(

@@ -354,7 +354,7 @@ class Client:
         try:
             account_token = token.read(self._settings.token_file)
             route, self._candidate = await self._dialer.dial(dial, random_jitter())
-        except (TokenFileError, DialError):
+        except TokenFileError, DialError:
             self._perform_all(self._session.on_candidate_answer(time.monotonic(), random_jitter(), None))
             return
         self._perform_all(

@@ -49,7 +49,7 @@ def _flush_standard_streams() -> bool:
         for stream in (sys.stdout, sys.stderr):
             if stream is not None:
                 stream.flush()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

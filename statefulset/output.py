@@ -92,7 +92,7 @@ def when(ms: int | None) -> str:
         return "-"
     try:
         return datetime.fromtimestamp(ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return f"{ms} ms"
 
 
@@ -123,7 +123,7 @@ def say_bytes(data: bytes) -> None:
         raise OutputLostError
     try:
         sys.stdout.buffer.write(data)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise OutputLostError from None
     _write("")
 
@@ -142,7 +142,7 @@ def _try_write(stream: TextIO | None, text: str) -> bool:
     try:
         stream.write(text)
         stream.flush()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         with contextlib.suppress(OSError, ValueError):
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
         return False

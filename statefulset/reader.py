@@ -164,7 +164,7 @@ def ignores_stdin() -> bool:
         # A pipe that is readable without any bytes has ended. Reading would take the input of a surrounding loop.
         has_news = bool(select.select([descriptor], [], [], 0)[0])
         return not has_news or any(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 
@@ -199,7 +199,7 @@ def _pipe(source: Source) -> _Pipe | None:
         return STDIN
     try:
         status = os.stat(source)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     if not (stat.S_ISFIFO(status.st_mode) or stat.S_ISSOCK(status.st_mode)):
         return None

@@ -168,7 +168,7 @@ async def has_optional_permission(services: Services, need: Need, namespace: str
             for right in _rights_for(services, need, secret, namespace):
                 if await _decide(right, services.authorizer.holds) is not Decision.ALLOW:
                     return False
-    except (Retry, TimeoutError):
+    except Retry, TimeoutError:
         return False
     return True
 

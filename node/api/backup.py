@@ -151,6 +151,6 @@ async def _with_stall_timeout(step: Awaitable[_T]) -> _T:
     try:
         async with asyncio.timeout(STALL_TIMEOUT_SECONDS):
             return await step
-    except (ConnectionError, TimeoutError, web.RequestPayloadError):
+    except ConnectionError, TimeoutError, web.RequestPayloadError:
         pass
     raise Retry("the connection was lost during the backup", hint="start the backup again")

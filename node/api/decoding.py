@@ -120,7 +120,7 @@ def _parse_json(data: bytes) -> object:
     except json.JSONDecodeError as error:
         message = f"the body is not JSON (line {error.lineno}, column {error.colno})"
         hint = "see /v1/openapi.json"
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         message = "the body has JSON that is nested too deeply or otherwise unsupported"
         hint = "see /v1/openapi.json"
     raise Rejected(message, hint=hint)
@@ -144,7 +144,7 @@ def _convert(annotation: Any, value: object, invalid: Any = None) -> Any:
     try:
         decoded = msgspec.convert(value, annotation)
         _verify(decoded, value)
-    except (msgspec.ValidationError, ValueError, Rejected):  # a lone surrogate is a UnicodeEncodeError
+    except msgspec.ValidationError, ValueError, Rejected:  # a lone surrogate is a UnicodeEncodeError
         return invalid
     return decoded
 

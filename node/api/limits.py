@@ -283,7 +283,7 @@ async def _read_stream(content: StreamReader, size: int) -> bytes:
             data += chunk
             if len(data) > size:
                 raise _too_large_error()
-    except (ConnectionError, web.RequestPayloadError):
+    except ConnectionError, web.RequestPayloadError:
         interrupted = True
     if interrupted:  # raised outside the except block, because the parser's exception quotes its input
         raise Rejected("the body is incomplete", hint="send as many bytes as Content-Length specifies")

@@ -300,7 +300,7 @@ class Restorer:
             else:
                 return ()
             return tuple(sorted(recovery_id(public_key(text)) for text in fields.values()))
-        except (Rejected, NotAuthentic):
+        except Rejected, NotAuthentic:
             return ()  # the secret holds no usable key, so the store cannot take a backup
 
     async def _restore_quotas(self) -> None:

@@ -113,5 +113,5 @@ class Comparison:
             if saved.fields != existing.fields:
                 return False
             return self._reader.open(name, saved) == decrypt_version(self._api, name, existing)
-        except (Rejected, NotAuthentic):
+        except Rejected, NotAuthentic:
             return False  # a damaged older version must not fail the restore of the current one

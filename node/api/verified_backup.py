@@ -42,7 +42,7 @@ def newest(services: Services) -> ProvenBackup | None:
         if stored["store"] != services.key_metadata.store:
             return None  # restored from another store, whose backup lacks everything written since
         numbers = {key: int(stored[key]) for key in ProvenBackup.__struct_fields__}
-    except (ValueError, OverflowError, KeyError, TypeError, RecursionError, NotAuthentic, Retry):
+    except ValueError, OverflowError, KeyError, TypeError, RecursionError, NotAuthentic, Retry:
         return None  # a user has overwritten the record
     in_range = all(0 <= count <= MAX_INT for count in numbers.values())
     return (

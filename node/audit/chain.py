@@ -44,7 +44,7 @@ def last_position(text: bytes) -> ChainPosition | None:
     for line in reversed(text.split(b"\n")):
         try:
             fields = json.loads(line)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             continue
         if isinstance(fields, dict) and isinstance(fields.get("chain"), str) and type(fields.get("seq")) is int:
             return ChainPosition(fields["chain"], fields["seq"], hash_of(line))

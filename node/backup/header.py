@@ -100,7 +100,7 @@ def decode(data: bytes) -> Header:
             wrapped=base64.b64decode(body["key_for_store"], validate=True),
             recovery={name: base64.b64decode(key, validate=True) for name, key in body["key_for_recovery"].items()},
         )
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError, binascii.Error):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError, binascii.Error:
         pass
     raise _damaged()
 
@@ -141,7 +141,7 @@ def public_key(text: bytes) -> bytes:
     """Decode a public recovery key from a field of the secret RECOVERY_KEY (32 bytes in base64). Raises Rejected."""
     try:
         raw = base64.b64decode(text.strip(), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raw = b""
     if len(raw) != KEY_BYTES:
         raise Rejected(

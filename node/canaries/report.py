@@ -353,7 +353,7 @@ def parse_report(announced: object) -> CanaryReport | None:
             restartable=None if fields["restartable"] is None else tuple(fields["restartable"]),
             failing=tuple(fields["failing"]),
         )
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
 
 

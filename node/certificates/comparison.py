@@ -168,6 +168,6 @@ def broken_json(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> Iterator[
 def _is_json(value: bytes) -> bool:
     try:
         msgspec.json.decode(value.decode(), type=msgspec.Raw)  # Raw checks the syntax without building objects
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return False
     return True

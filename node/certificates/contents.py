@@ -159,7 +159,7 @@ def _json_parts(field: str, value: bytes) -> list[tuple[Part, bytes]]:
         return []
     try:
         parts = list(itertools.islice(_strings(field, json.loads(value), (field,), ""), MAX_JSON_PARTS + 1))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return []
     return parts if len(parts) <= MAX_JSON_PARTS else []
 

@@ -197,7 +197,7 @@ class Authority:
             ) from None
         try:
             return cls(role, key, certificate)
-        except (ValueError, TypeError, UnsupportedAlgorithm):  # TypeError: the key is encrypted with a passphrase
+        except ValueError, TypeError, UnsupportedAlgorithm:  # TypeError: the key is encrypted with a passphrase
             raise Fatal(
                 f"the {role} CA in {folder} is not a PEM key and certificate",
                 hint="restore the store's identity Secret",
@@ -311,7 +311,7 @@ def serving_certificate(request: Mapping[str, Any]) -> dict[str, Any]:
         ca_pems = {"key": key, "certificate": certificate}
     try:
         authority = Authority(WEBHOOK_CA_ROLE, ca_pems["key"].encode(), ca_pems["certificate"].encode())
-    except (ValueError, TypeError, KeyError, AttributeError):
+    except ValueError, TypeError, KeyError, AttributeError:
         raise Rejected("authority does not contain a PEM key and certificate") from None
     leaf = authority.issue(names)
     extended = extended_authority(ca_pems["key"].encode(), authority.cert_pem, int(time.time() * 1000))

@@ -94,7 +94,7 @@ def read(data: bytes) -> EncryptedIdentity:
         if msgspec.json.decode(data, type=_Versioned).format != FORMAT:
             raise Fatal(f"{FILE} of the identity has a format that this version does not support", hint=NEWER)
         return msgspec.json.decode(data, type=EncryptedIdentity)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise Fatal(f"{FILE} of the identity is damaged", hint=_RESTORE_HINT) from None
 
 

@@ -236,7 +236,7 @@ def read(files: Mapping[str, bytes]) -> Rings:
         rings = {kind: _decode_ring(kind, body[kind]) for kind in KINDS}
         kms = KmsUse(int(body["kms"]["since_ms"]), tuple(body["kms"]["exposed"])) if "kms" in body else None
         return Rings(int(body["revision"]), rings, bytes.fromhex(body["audit"]), bytes.fromhex(body["requests"]), kms)
-    except (ValueError, KeyError, TypeError, AttributeError, binascii.Error):
+    except ValueError, KeyError, TypeError, AttributeError, binascii.Error:
         pass
     raise Fatal(f"{FILE} of the identity is damaged", hint=_RESTORE_HINT)
 
@@ -281,7 +281,7 @@ def _authority_id_function(role: str) -> Callable[[bytes, bytes], str]:
         try:
             Authority(role, private, certificate)
             return hashlib.sha256(ssl.PEM_cert_to_DER_cert(certificate.decode("ascii").strip())).hexdigest()[:8]
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             raise Fatal(f"the {role} CA is not a PEM key and certificate", hint=_RESTORE_HINT) from None
 
     return compute_id

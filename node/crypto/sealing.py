@@ -79,7 +79,7 @@ class SealKey:
         if sealed.startswith(PREFIX):
             try:
                 raw = base64.b64decode(sealed.removeprefix(PREFIX), validate=True)
-            except (binascii.Error, ValueError):
+            except binascii.Error, ValueError:
                 raw = b""
         if len(raw) <= KEY_ID_BYTES:
             raise NotAuthentic("this is not a sealed value")
@@ -87,7 +87,7 @@ class SealKey:
             raise NotAuthentic("it was sealed with another store's key")
         try:
             return SUITE.decrypt(raw[KEY_ID_BYTES:], private, info=_hpke_context(name, field))
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise NotAuthentic("it was sealed for another secret or field, or was modified") from None
 
     def __repr__(self) -> str:

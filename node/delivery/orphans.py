@@ -33,7 +33,7 @@ def _unpack_lines(packed: object) -> set[str] | None:
     reader = zlib.decompressobj()
     try:
         text = reader.decompress(packed, MAX_UNPACKED_BYTES).decode()
-    except (zlib.error, ValueError):
+    except zlib.error, ValueError:
         return None
     return set(text.split("\n")) - {""} if reader.eof else None
 

@@ -231,7 +231,7 @@ class DeliveryServer:
             return False
         try:
             await self._check.identify(connection.token)
-        except (Rejected, Retry):
+        except Rejected, Retry:
             return False
         return True
 

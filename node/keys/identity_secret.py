@@ -110,7 +110,7 @@ def rings_in(files: Mapping[str, bytes]) -> Rings | None:
     """Return the plaintext identity in these files, or None if it is missing or invalid."""
     try:
         return rings.read(files)
-    except (Fatal, KeyError):
+    except Fatal, KeyError:
         return None
 
 
@@ -118,7 +118,7 @@ def encrypted_in(data: Data) -> EncryptedIdentity | None:
     """Return the encrypted identity in a Secret's data, or None if it is missing or invalid."""
     try:
         return encrypted_identity.read(base64.b64decode(data[encrypted_identity.FILE]))
-    except (Fatal, KeyError, binascii.Error):
+    except Fatal, KeyError, binascii.Error:
         return None
 
 
@@ -128,7 +128,7 @@ def root_key_in(data: Data) -> str:
         return encrypted.label.root_key
     try:
         return RootKey(base64.b64decode(data.get(rootkey.FILE, ""))).id
-    except (ValueError, Fatal):
+    except ValueError, Fatal:
         return "damaged"
 
 

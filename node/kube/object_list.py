@@ -204,7 +204,7 @@ class ObjectList(Generic[Item]):
         """Raise ApiUnavailable for a response of another shape, without quoting it. The next refresh then lists."""
         try:
             yield
-        except (ValueError, LookupError, TypeError, AttributeError, msgspec.DecodeError):
+        except ValueError, LookupError, TypeError, AttributeError, msgspec.DecodeError:
             self._version = ""
             raise ApiUnavailable(f"its response is not a {kind} of {self._plural}") from None
 

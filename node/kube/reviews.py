@@ -205,7 +205,7 @@ def decode(body: bytes, shape: type[_T]) -> _T:
         return msgspec.json.decode(body, type=shape)
     except msgspec.ValidationError as error:
         raise Malformed(str(error)) from None  # For these types, the error names only a path and types.
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise Malformed("it is not valid JSON") from None
 
 

@@ -173,7 +173,7 @@ class Acceptor:
                 return
             try:
                 connection, address = listening.accept()
-            except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+            except BlockingIOError, InterruptedError, ConnectionAbortedError:
                 return
             except OSError as error:
                 log.error("temporarily unable to accept connections: %s", error.strerror)
@@ -196,7 +196,7 @@ class Acceptor:
         connection.setblocking(False)
         try:
             connection.recv(1, socket.MSG_PEEK)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             self._loop.add_reader(connection, self._on_first_byte, connection, address)
             if (evicted := self._waiting_room.add_silent(connection, address, self._loop.time())) is not None:
                 self._close_silent(evicted)

@@ -22,7 +22,7 @@ def holds(requirement: Document, labels: Mapping[str, str]) -> bool:
     if operator in ("Gt", "Lt"):
         try:
             return int(value or "") > int(values[0]) if operator == "Gt" else int(value or "") < int(values[0])
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             return False
     outcomes = {"In": value in values, "NotIn": value not in values, "Exists": value is not None}
     return (outcomes | {"DoesNotExist": value is None}).get(operator, False)

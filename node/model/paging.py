@@ -79,5 +79,5 @@ class Page:
 def _decode(encoded: bytes | bytearray | msgspec.Raw, kind: type) -> Any:
     try:
         return msgspec.json.decode(encoded, type=kind)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         raise ValueError("not a page of objects") from None

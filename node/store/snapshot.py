@@ -252,7 +252,7 @@ def _unpack(chunk: bytes) -> Any:
         if len(chunk) > MAX_CHUNK_BYTES:
             raise ValueError("too long")
         return msgpack.unpackb(chunk, use_list=False, max_map_len=32)
-    except (ValueError, RecursionError, msgpack.UnpackException):
+    except ValueError, RecursionError, msgpack.UnpackException:
         pass
     raise Fatal("a chunk of the snapshot is not readable", hint=NEW_VOLUME)
 
@@ -291,7 +291,7 @@ def _intern_strings(values: dict[str, Any]) -> None:
                 raise _damage_error("grants are out of order")
         if "fields" in values:
             values["fields"] = tuple((sys.intern(name), size) for name, size in values["fields"])
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise _damage_error("fields or grants are malformed") from None
 
 

@@ -47,7 +47,7 @@ class PublicKey:
 def _parse_object(data: bytes, what: str) -> dict[str, object]:
     try:
         value = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         value = None
     if not isinstance(value, dict):
         raise UnusableResponse(f"{what} is not a JSON object")
@@ -121,7 +121,7 @@ def _parse_rsa_key(entry: dict[str, object]) -> RSAPublicKey | None:
     """Build an RSA key from `n` and `e` only, so that a private part that was published by mistake is never loaded."""
     try:
         key = RSAAlgorithm.from_jwk({"kty": "RSA", "n": entry["n"], "e": entry["e"]})
-    except (jwt.PyJWTError, ValueError, TypeError, KeyError, AttributeError):
+    except jwt.PyJWTError, ValueError, TypeError, KeyError, AttributeError:
         return None
     return key if isinstance(key, RSAPublicKey) and key.key_size in RSA_BITS else None
 
@@ -130,6 +130,6 @@ def _parse_ec_key(entry: dict[str, object], curve: str) -> EllipticCurvePublicKe
     """Build an elliptic curve key from its public coordinates. Return None if they are invalid."""
     try:
         key = ECAlgorithm.from_jwk({"kty": "EC", "crv": curve, "x": entry["x"], "y": entry["y"]})
-    except (jwt.PyJWTError, ValueError, TypeError, KeyError, AttributeError):
+    except jwt.PyJWTError, ValueError, TypeError, KeyError, AttributeError:
         return None
     return key if isinstance(key, EllipticCurvePublicKey) else None

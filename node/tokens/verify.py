@@ -264,7 +264,7 @@ def _parse_object(data: bytes) -> dict[str, object] | None:
     """Parse a JSON object, or return None. The decoder's exception is dropped because it contains the input."""
     try:
         value = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return value if isinstance(value, dict) else None
 
@@ -320,7 +320,7 @@ def own_machine(token_file: Path) -> str | None:
     """Return the name of the Kubernetes node that this pod runs on, if its own token includes that."""
     try:
         kubernetes_claim = parse_unverified(token_file.read_text("ascii").strip())[1].get("kubernetes.io")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return (_bound_object_field(kubernetes_claim, "node") or None) if isinstance(kubernetes_claim, dict) else None
 

@@ -287,7 +287,7 @@ def decode(data: bytes) -> Manifest | None:
         return Manifest(
             index, body["complete"], secrets, floors, rendered, store, former, started, omitted, trials, written
         )
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         return None
 
 

@@ -95,7 +95,7 @@ class MountedDirectories:
         for bundle, directory in directories.items():
             try:
                 self._replace(directory, generation, self._files(bundle, generation, manifest))
-            except (OSError, WriteError):
+            except OSError, WriteError:
                 directory.remove_copies(keep_current=False)
                 with contextlib.suppress(OSError, WriteError):
                     self._replace(directory, generation, self._files(bundle, generation, manifest))

@@ -47,7 +47,7 @@ def _decode_claims(token: str) -> dict[str, Any]:
         # The claims are the second part, in URL-safe base64 without padding.
         padded = parts[1].replace("-", "+").replace("_", "/") + "=" * (-len(parts[1]) % 4)
         claims = json.loads(binascii.a2b_base64(padded))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return claims if isinstance(claims, dict) else {}
 

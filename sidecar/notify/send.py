@@ -262,7 +262,7 @@ def _processes_named(name: str, proc: str) -> Iterator[tuple[int, int, bool]]:
             state, parent = rest.split()[:2]
             comm = head.partition("(")[2]
             program, runs_named_script = _read_command(f"{proc}/{entry}", name)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         # The kernel's name for the process (`comm`) is truncated. A longer name therefore matches it only if the script
         # on the command line has the full name.

@@ -225,7 +225,7 @@ def fromjson(value: object) -> Any:
     """Parse JSON, keeping the spelling of decimal numbers."""
     try:
         return json.loads(text(value), parse_float=Number)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise RenderError(NO_JSON) from None
 
 

@@ -65,7 +65,7 @@ def parse(text: str, pod_address: str) -> Route:
         given = json.loads(text or "{}")
         headers = tuple((name, value) for name, value in given.get("headers", ()))
         is_valid = all(is_header(name, value) for name, value in headers)
-    except (ValueError, TypeError, AttributeError, RecursionError):
+    except ValueError, TypeError, AttributeError, RecursionError:
         is_valid = False
     if not is_valid:
         raise ValueError("it is not as the webhook writes it")
@@ -79,6 +79,6 @@ def _is_ip_address(text: str) -> bool:
     family = socket.AF_INET6 if ":" in text else socket.AF_INET
     try:
         socket.inet_pton(family, text)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True

@@ -140,7 +140,7 @@ def _parse_json_array(text: str) -> list[Any]:
     """Parse JSON text that starts with `[`. Raises ValueError."""
     try:
         entries = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise ValueError("starts like JSON but is not valid JSON") from None
     assert isinstance(entries, list)
     return entries

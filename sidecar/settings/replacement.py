@@ -147,7 +147,7 @@ def parse(text: str) -> Replacement:
             {_label(name): _parse_volume(*volume) for name, volume in volumes.items()},
             {_label(name): tuple(_parse_variable(*item) for item in items) for name, items in containers.items()},
         )
-    except (json.JSONDecodeError, TypeError, AttributeError, RecursionError):
+    except json.JSONDecodeError, TypeError, AttributeError, RecursionError:
         raise ValueError("is not what the webhook writes") from None
 
 

@@ -73,7 +73,7 @@ class Record:
             values = json.loads(comment)["raftsafe"]
             names = [field.name for field in dataclasses.fields(Record) if field.name in values]
             return Record(**{name: values[name] for name in names})
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             return None
 
 

@@ -132,7 +132,7 @@ class _Redis:
             self._client.execute_command(*command.split(), *arguments)
         except redis.exceptions.NoPermissionError:
             self._ask("ACL SETUSER", self._secret.own.user, "+" + command.lower().replace(" ", "|"))
-        except (redis.RedisError, OSError):
+        except redis.RedisError, OSError:
             pass  # the next command reports this
 
     def _allow_itself_to_see_replicas(self) -> None:

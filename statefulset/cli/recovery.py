@@ -43,7 +43,7 @@ def decrypt_backup_key(header: Mapping[str, Any], key_file: Path) -> bytes:
     encrypted_keys = header.get("key_for_recovery")
     try:
         return SUITE.decrypt(base64.b64decode(encrypted_keys[identifier]), private, info=HPKE_INFO)  # type: ignore[index]
-    except (KeyError, TypeError, ValueError, binascii.Error, InvalidTag):
+    except KeyError, TypeError, ValueError, binascii.Error, InvalidTag:
         pass
     accepted_ids = ", ".join(map(str, encrypted_keys)) if isinstance(encrypted_keys, dict) else ""
     message = f"recovery key {identifier} does not decrypt this backup, or its header was modified"
@@ -64,7 +64,7 @@ def _read_private_key(path: Path) -> X25519PrivateKey:
     lines = [line.strip() for line in text.splitlines() if line.strip().startswith(KEY_LINE_PREFIX)]
     try:
         raw = base64.b64decode(lines[0].removeprefix(KEY_LINE_PREFIX), validate=True) if len(lines) == 1 else b""
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raw = b""
     if len(raw) != KEY_BYTES:
         raise usage(

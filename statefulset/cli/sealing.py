@@ -27,7 +27,7 @@ def public_key(text: str) -> bytes:
     """Decode a public key as `safe seal --print-key` prints it. Raises ClientError (usage)."""
     try:
         raw = base64.b64decode(text.strip(), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raw = b""
     if len(raw) != KEY_BYTES:
         raise usage("this is not a sealing key", "it is one line of 44 characters; `safe seal --print-key` writes it")

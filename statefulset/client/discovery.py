@@ -133,7 +133,7 @@ def dev_contexts(folder: Path, uid: int) -> frozenset[str]:
     try:
         _require_private(folder, uid)
         return frozenset(_dev_settings(folder)["contexts"])
-    except (ClientError, OSError, reader.ReadError, ValueError, KeyError, TypeError):
+    except ClientError, OSError, reader.ReadError, ValueError, KeyError, TypeError:
         return frozenset()
 
 
@@ -207,7 +207,7 @@ def _connect_to_dev(folder: Path, uid: int, context: str = "") -> Connection:
         ca_file = data["ca_file"]
         token_file = data["token_file"]
         contexts = dict(data.get("contexts", {}))
-    except (reader.ReadError, ValueError, KeyError, TypeError, AttributeError):
+    except reader.ReadError, ValueError, KeyError, TypeError, AttributeError:
         raise unusable from None
     if context:
         if context not in contexts:

@@ -440,7 +440,7 @@ def answer_of(
     """
     try:
         data = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         data = None
     success = 200 <= status < 300
     if success and data is not None:

@@ -50,7 +50,7 @@ def tls(connection: Connection) -> ssl.SSLContext:
         text = content.decode("ascii", "ignore") + "\n"
     try:
         context = ssl.create_default_context(cafile=path, cadata=text or None)
-    except (ssl.SSLError, OSError):
+    except ssl.SSLError, OSError:
         raise usage("the CA file contains no certificate", CA_HINT) from None
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # a proxy's CA may not follow RFC 5280 strictly

@@ -53,7 +53,7 @@ class Application(socketserver.ThreadingTCPServer):
         try:
             provider.request("POST", "/login", body=key)
             is_accepted = provider.getresponse().status == HTTPStatus.OK
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False, f"{subject}: the provider does not respond"
         finally:
             provider.close()

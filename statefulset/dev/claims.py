@@ -196,7 +196,7 @@ def _describe_holder(path: Path) -> str:
     """Return " (process PID)" for the run that holds `path`, or "" if that is unknown."""
     try:
         return f" (process {int((path / 'pid').read_text('ascii'))})"
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 

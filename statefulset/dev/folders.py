@@ -150,7 +150,7 @@ def _validate_data_directory(path: Path, nodes: int) -> None:
         return
     try:
         recorded_nodes = json.loads(file.read_text("utf-8"))["nodes"]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         example = json.dumps({"nodes": nodes})
         raise DevError(f"{file} is damaged; it should contain for example {example}", code="folder") from None
     if recorded_nodes != nodes:

@@ -88,7 +88,7 @@ def _lowest_ephemeral_port(source: Path) -> int:
     """Return the lowest port for outgoing connections, or Linux's default if it cannot be read."""
     try:
         return int(source.read_text("ascii").split()[0])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return 32768
 
 

@@ -75,7 +75,7 @@ def from_text(text: str, *, is_exported: bool) -> LogEntry | None:
         return None
     try:
         return LogEntry(_decode(text), text, is_original=True, is_complete=True, is_exported=is_exported)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

@@ -70,5 +70,5 @@ def _is_finished(text: str) -> bool:
         return False
     try:
         return '"mac": "' in tail or (len(text) < _RUNTIME_SPLIT_CHARS and isinstance(json.loads(text), dict))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False

@@ -150,7 +150,7 @@ class Scanner:
                 if not is_cut or len(text) < size:
                     self._budget -= error.pos
                     return None
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 break
             else:
                 return Token(TokenKind.OBJECT, self._take(length), value)

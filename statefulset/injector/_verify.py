@@ -131,6 +131,6 @@ def _before_istio(pod: pods.Pod, path: str) -> _HttpGet | None:
     texts = (each.value for proxy in proxies for each in proxy.env if each.name == "ISTIO_KUBE_APP_PROBERS")
     try:
         original = json.loads(next(texts, ""))[path]
-    except (ValueError, LookupError, TypeError, RecursionError):
+    except ValueError, LookupError, TypeError, RecursionError:
         return None
     return convert(original, _Probe).http_get

@@ -53,7 +53,7 @@ def policy_namespace(body: Mapping[str, Any]) -> str:
     try:
         namespace: str = body["request"]["namespace"]
         return namespace if names.is_namespace(namespace) else ""
-    except (KeyError, TypeError, AttributeError):
+    except KeyError, TypeError, AttributeError:
         return ""
 
 
@@ -119,7 +119,7 @@ def review_workload(
         try:
             pod = workloads.predict_pod(kind, workload, policies or ())
             messages = _fit_warnings(list(workloads.warnings(kind, workload, pod)))
-        except (KeyError, TypeError, AttributeError):
+        except KeyError, TypeError, AttributeError:
             raise ValueError("the workload has no valid pod template") from None
         if messages := messages + _pod_warnings(pod, namespace, injector, policies):
             response["warnings"] = messages

@@ -127,7 +127,7 @@ def _parse_json(text: str, end: int) -> tuple[Entrypoint, int]:
     while len(parts) < 2 and (start := _JSON_START.match(text, end)):
         try:
             words, end = json.JSONDecoder().raw_decode(text, start.end())
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise ValueError(f"{_EXPECTED}; in an array, each word needs double quotes") from None
         if not all(isinstance(word, str) for word in words or ()):
             raise ValueError(_EXPECTED)

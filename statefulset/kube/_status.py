@@ -38,7 +38,7 @@ def _parse(body: bytes) -> _Status:
     """Return the Status in a response, or an empty one if it is anything else, such as the page of a proxy."""
     try:
         status = msgspec.json.decode(body, type=_Status)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return _Status()
     return status if status.kind == "Status" else _Status()
 

@@ -143,7 +143,7 @@ def translated() -> Iterator[None]:
         raise (error_for_status(error.status) if error.status else _unreachable(error)) from None
     except (urllib3.exceptions.HTTPError, HTTPException, OSError) as error:
         raise _unreachable(error) from None
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise UnavailableError("the API server's response cannot be parsed") from None
 
 

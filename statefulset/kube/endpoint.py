@@ -179,7 +179,7 @@ class Endpoint:
         while True:
             try:
                 response = send(method, current_target, self._request_headers(), body)
-            except (ConnectionResetError, BrokenPipeError):
+            except ConnectionResetError, BrokenPipeError:
                 # A server or a load balancer may close an idle connection just as it is reused, so the first retry
                 # does not wait. Only a read is repeated, because a write may already have been applied.
                 pause = 1 if retries else 0
@@ -302,7 +302,7 @@ def load_chain(context: ssl.SSLContext, pem: bytes) -> None:
     """Load a certificate and its key. Raises ForbiddenError."""
     try:
         tls_key.load(context, pem)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise ForbiddenError("the client certificate and its key are invalid or do not match") from None
 
 

@@ -88,7 +88,7 @@ class Plugin:
             status = ConfigMapping(answer, "").part("status")
             token, certificate, key = map(status.text, ("token", "clientCertificateData", "clientKeyData"))
             expiry = status.text("expirationTimestamp")
-        except (ForbiddenError, ValueError, KeyError, AttributeError):
+        except ForbiddenError, ValueError, KeyError, AttributeError:
             raise CredentialsError(f"{self._name} did not print an ExecCredential of its apiVersion") from None
         if not token and not (certificate and key):
             raise CredentialsError(f"{self._name} returned neither a token nor a certificate with its key")
@@ -122,7 +122,7 @@ class Plugin:
         except OSError as error:
             hint = self._spec.text("installHint")
             raise CredentialsError(f"{self._name} cannot be run: {error.strerror}{hint and f'. {hint}'}") from None
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             raise unusable("exec has a command, argument, variable or extension that cannot be passed on") from None
         with process:
             try:
@@ -133,7 +133,7 @@ class Plugin:
                 code = process.wait(PLUGIN_TIMEOUT_SECONDS)
             except reader.ReadError as error:
                 raise unusable(str(error)) from None
-            except (TimeoutError, subprocess.TimeoutExpired):
+            except TimeoutError, subprocess.TimeoutExpired:
                 raise CredentialsError(f"{self._name} did not finish") from None
             finally:
                 process.kill()

@@ -79,7 +79,7 @@ class _Oidc:
                 float(json.loads(base64.urlsafe_b64decode(f"{payload}==")).get("exp", 0))
                 <= time.time() + REFRESH_MARGIN_SECONDS
             )
-        except (ValueError, TypeError, AttributeError, RecursionError):
+        except ValueError, TypeError, AttributeError, RecursionError:
             raise self._failure("its id-token is not a valid JWT") from None
 
     def _reload(self) -> None:
@@ -231,7 +231,7 @@ def with_tokens(text: str, user: str, tokens: Mapping[str, str]) -> str:
                     ", " if config.flow_style else "\n" + " " * first_key.column
                 )
             text = text[:begin] + replacement + text[end:]
-    except (LookupError, TypeError, AttributeError, StopIteration, yaml.YAMLError):
+    except LookupError, TypeError, AttributeError, StopIteration, yaml.YAMLError:
         raise ValueError("the user has no auth-provider of its own") from None
     if files.parsed(text) != expected:
         raise ValueError("the edit would change other fields")

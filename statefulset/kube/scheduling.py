@@ -90,7 +90,7 @@ def _drivers(annotation: str) -> frozenset[str]:
     """Return the names of a Node's CSI drivers. They are the keys of the JSON object in the annotation _DRIVERS."""
     try:
         return frozenset(json.loads(annotation))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return frozenset()
 
 

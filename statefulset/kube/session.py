@@ -84,7 +84,7 @@ class Session:
                 document = json.loads(response.read())
         except OSError as error:
             raise UnavailableError(describe_connection_error(error)) from None
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             document = None
         return response.status, document if isinstance(document, dict) else {}, warnings
 
@@ -95,7 +95,7 @@ class Session:
         with self._request(method, path, body, kind) as response:
             try:
                 return response.status, json.loads(response.read())
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 return response.status, None
 
     @contextlib.contextmanager

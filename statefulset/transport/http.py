@@ -90,7 +90,7 @@ class Link:
         try:
             fields = [(name.encode(), value.encode("latin-1")) for name, value in pairs]
             head = self._http.send(h11.Request(method=method, target=target, headers=fields))
-        except (h11.LocalProtocolError, UnicodeError):  # their messages quote the header, which may be a token
+        except h11.LocalProtocolError, UnicodeError:  # their messages quote the header, which may be a token
             raise ValueError("the request contains a character that HTTP does not allow") from None
         if isinstance(body, Upload):
             self.stream.sendall(head)

@@ -109,7 +109,7 @@ async def _warm_connection(api: Safe, member: str) -> Wire:
             await asyncio.sleep(STALL_SECONDS)
             try:
                 await _put(api, wire, ["warm-up"] * WARM_UP_PUTS)
-            except (Refused, Broken, NotSent):
+            except Refused, Broken, NotSent:
                 wire.close()
             else:
                 return wire

@@ -206,7 +206,7 @@ def test_the_installation_guide_and_a_power_cut(shell: Shell) -> None:
         until(lambda: shown(lab, old) == "fourth", "the pod has the value", pause=2)
         for name in NODES:
             until(lambda name=name: store.copy(name, "demo/db")["version"] == 4, f"{name} has all writes", pause=2)
-    except (AssertionError, LabError):
+    except AssertionError, LabError:
         said(store.report())
         raise
 

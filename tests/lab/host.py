@@ -89,7 +89,7 @@ def has_ipv6() -> bool:
     try:
         run("unshare", "--net", "ip6tables", "-t", "nat", "-N", "lab")
         return Path("/proc/sys/net/ipv6/conf/default/disable_ipv6").read_text().strip() == "0"
-    except (LabError, OSError):
+    except LabError, OSError:
         return False
 
 

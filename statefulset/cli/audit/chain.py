@@ -166,7 +166,7 @@ def _parse_start(number: int, text: str) -> _ChainStart:
         after = line.get("after")
         previous_line = None if after is None else (str(after["chain"]), int(after["seq"]), str(after["hash"]))
         return _ChainStart(number, "after" in line, previous_line)
-    except (ValueError, TypeError, LookupError, RecursionError):
+    except ValueError, TypeError, LookupError, RecursionError:
         raise _BreakError("its first line is malformed") from None
 
 
@@ -249,7 +249,7 @@ def _count_in_event(text: str, event: str, key: str) -> int:
     try:
         value = json.loads(text + "}")[key]
         return sum(map(int, value.values())) if isinstance(value, dict) else int(value)
-    except (ValueError, TypeError, LookupError, RecursionError):
+    except ValueError, TypeError, LookupError, RecursionError:
         raise _BreakError("it is malformed") from None
 
 

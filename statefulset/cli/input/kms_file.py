@@ -24,7 +24,7 @@ def read(path: str) -> Any:
         raise _invalid_error(str(error)) from None
     except yaml.YAMLError as error:
         raise _invalid_error(*yaml_diagnosis.explain(text, error)) from None
-    except (TypeError, ValueError, LookupError):
+    except TypeError, ValueError, LookupError:
         raise _invalid_error("a tag or an alias in it gives a value that Kubernetes cannot represent") from None
     for warning in warnings:
         output.note(f"warning: the --kms file: {warning}")

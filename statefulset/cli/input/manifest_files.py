@@ -197,7 +197,7 @@ def _json_documents(text: str, file: str) -> list[tuple[_Document, Any]]:
         while start := _NOT_SPACE.search(text, end):
             value, end = json.JSONDecoder().raw_decode(text, start.start())
             documents.append((_Document(f"{file}, document {len(documents) + 1}"), value))
-    except (ValueError, RecursionError, structure.TooComplexError):
+    except ValueError, RecursionError, structure.TooComplexError:
         return []
     return documents
 

@@ -139,7 +139,7 @@ def ask(label: str, check: Callable[[str], None]) -> str:
             if _prompt_once("Once more: ") == value:
                 return value
             output.note("the values do not match; try again")
-    except (KeyboardInterrupt, EOFError):
+    except KeyboardInterrupt, EOFError:
         raise click.Abort from None
 
 

@@ -108,7 +108,7 @@ def _parse_json(text: str) -> Any:
         # Numbers stay text, as in our YAML, and a line break inside a string is kept.
         keep_as_text: dict[str, Any] = dict.fromkeys(("parse_int", "parse_float", "parse_constant"), str)
         return _literals_as_text(json.loads(text, object_pairs_hook=_build_object, strict=False, **keep_as_text))
-    except (json.JSONDecodeError, RecursionError):
+    except json.JSONDecodeError, RecursionError:
         return None
     except _DuplicateKeyError:
         line, _ = next(yaml_diagnosis.repeated_json_keys(text))

@@ -97,7 +97,7 @@ def _read_if_possible(client: Client, name: str) -> Resource | None:
         return None
     try:
         resource: Resource | None = tunnel.user.session.get(kube_paths.SAFE_SECRETS.one(*name.split("/")))
-    except (ForbiddenError, UnavailableError):
+    except ForbiddenError, UnavailableError:
         return None
     return resource
 

@@ -49,7 +49,7 @@ def _search_and_execute(command: Sequence[str], environment: dict[bytes, bytes])
     for path in paths:
         try:
             os.execve(path, list(command), environment)  # noqa: S606 - the user's own command
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
         except PermissionError as error:
             failure = error  # a later directory may have one that can be run

@@ -62,7 +62,7 @@ def select(words: Sequence[str], namespace: str | None) -> Selection:
 def _parse(text: str) -> Sequence[Variable]:
     try:
         rule = render_rules.parse_env(text)[render_rules.ALL_CONTAINERS]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         hint = "write NAMESPACE/NAME, NAMESPACE/NAME:FIELD, 'NAMESPACE/NAME:FIELD as VARIABLE' or 'NAMESPACE/NAME:*'"
         raise usage("an argument before -- does not select a secret", hint) from None
     return rule.variables or [Variable(secret) for secret in rule.secrets]

@@ -54,7 +54,7 @@ def discover(session: Session) -> tuple[list[Kind], list[str]]:
             try:
                 for kind in _served(session, version["groupVersion"]):
                     kinds.setdefault(kind.name, kind)
-            except (UnavailableError, ForbiddenError):
+            except UnavailableError, ForbiddenError:
                 unanswered.append(version["groupVersion"])
     return list(kinds.values()), unanswered
 

@@ -148,7 +148,7 @@ def _from_annotations(template: Document, annotations: Mapping[str, str], namesp
         options, _ = merge.merge_options(template, annotations, translated, namespace)
         named = {*options.replace_secrets, *_from_settings(options.environment)}
         named.update(name for rule in options.rules for name in rule.secrets)  # raises for invalid rules
-    except (PodDenied, KeyError, TypeError, AttributeError):  # nobody validates the template in a custom resource
+    except PodDenied, KeyError, TypeError, AttributeError:  # nobody validates the template in a custom resource
         return {word for text in texts for word in _WORD.findall(text)}, False
     return named, options.limits_secrets
 

@@ -91,7 +91,7 @@ class Losses:
         reading = BackgroundCall[_workloads.Workloads | None](lambda: _workloads.read(connection, secrets))
         try:
             workloads = reading.result_by(time.monotonic() + seconds, None)
-        except (UnavailableError, ForbiddenError):
+        except UnavailableError, ForbiddenError:
             workloads = None
         if workloads is None:
             names = output.few([secret.name for secret in secrets], _MAX_NAMED)

@@ -82,7 +82,7 @@ class Record:
             outages = {name: _from_json(Outage, fields) for name, fields in state.get("outages", {}).items()}
             current = _from_json(Replacement, state["current"]) if "current" in state else None
             return cls(outages, current, notes, zones, volumes)
-        except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError):
+        except ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError:
             return cls(notes=notes, zones=zones, volumes=volumes)
 
 

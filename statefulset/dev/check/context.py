@@ -170,7 +170,7 @@ class Context:
         """Return the contents of a sidecar's status file, or an empty dictionary if there is none."""
         try:
             status = json.loads((workload.mount / "..status.json").read_bytes())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return {}
         return status if isinstance(status, dict) else {}
 

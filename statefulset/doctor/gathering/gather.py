@@ -241,7 +241,7 @@ def _probe_server(
                 parsedate_to_datetime(date).timestamp() * 1000 + 500 - began - half_round_trip,
                 half_round_trip + 500,
             )
-    except (OSError, KeyError, ValueError):
+    except OSError, KeyError, ValueError:
         return validity, None, 0.0
 
 

@@ -54,7 +54,7 @@ class Handshakes:
         try:
             context = ssl.create_default_context(cadata=base64.b64decode(bundle).decode())
             context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the API server accepts an intermediate CA
-        except (ValueError, ssl.SSLError):
+        except ValueError, ssl.SSLError:
             self._known = dict.fromkeys(ports, "caBundle contains no certificate")
             return
         self._started = {

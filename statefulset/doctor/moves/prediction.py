@@ -166,7 +166,7 @@ def _decide(scene: Scene, workload: Workload) -> Workload:
         return _admit(scene, workload, pod, policies)
     except PodDenied as denied:
         return replace(workload, denial=str(denied))
-    except (KeyError, TypeError, AttributeError, ValueError):  # the webhook relies on the API server's validation
+    except KeyError, TypeError, AttributeError, ValueError:  # the webhook relies on the API server's validation
         return replace(workload, denial="the pod template is not valid; `kubectl apply --dry-run=server` says why")
 
 

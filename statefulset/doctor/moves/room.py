@@ -86,7 +86,7 @@ def quotas(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
         own = [each for each in workloads if each.source.namespace == namespace and not (each.denial or each.unserved)]
         try:
             yield from _in_namespace(scene, [each for each in own if not each.source.is_idle_hook], live)
-        except (KeyError, TypeError, AttributeError, ValueError, ArithmeticError):
+        except KeyError, TypeError, AttributeError, ValueError, ArithmeticError:
             what = f"the quotas of {namespace} are not counted: a quota or a workload is not valid"
             yield Finding("admission", "skipped", what, "`kubectl apply --dry-run=server` says why")
 

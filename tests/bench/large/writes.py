@@ -75,7 +75,7 @@ async def _keep_writing(api: Api, member: str, pause_seconds: float, writes: Wri
                 if wire is None or wire.closed:
                     wire = await Wire.dial(api.ports[member], api.context)
                 status, _ = await wire.ask(api.put(f"background-{member}", VALUE_BYTES))
-        except (Broken, NotSent, OSError):
+        except Broken, NotSent, OSError:
             status = None
             if wire is not None:
                 wire.close()

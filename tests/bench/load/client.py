@@ -55,7 +55,7 @@ class Client:
             except Broken as error:
                 self._move()
                 return f"{node}: the connection closed before the answer came ({error})"
-            except (NotSent, OSError):
+            except NotSent, OSError:
                 self._move()
                 await asyncio.sleep(PAUSE)
             else:

@@ -90,7 +90,7 @@ class Prober:
         begin = time.monotonic()
         try:
             status, _ = await wire.ask(self._request())
-        except (Broken, NotSent):
+        except Broken, NotSent:
             self.found.broken += begin > self._event
             return
         self._idle[node].append(wire)

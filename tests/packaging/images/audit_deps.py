@@ -29,7 +29,7 @@ def look_up(lock: Path) -> list[dict[str, Any]] | None:
     )
     try:
         found: list[dict[str, Any]] = json.loads(done.stdout)["dependencies"]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         print((done.stderr.strip().splitlines() or ["pip-audit said nothing"])[-1])
         return None
     return found

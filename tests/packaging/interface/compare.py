@@ -75,7 +75,7 @@ def _target(member: griffe.Object | griffe.Alias) -> griffe.Object | None:
     """Follow re-exports. Return None for a name from a package that is not compared."""
     try:
         return member.final_target if isinstance(member, griffe.Alias) else member
-    except (griffe.AliasResolutionError, griffe.CyclicAliasError):
+    except griffe.AliasResolutionError, griffe.CyclicAliasError:
         return None
 
 

@@ -113,7 +113,7 @@ class World:
             while True:
                 try:
                     chunk = self.read(stream)
-                except (TimeoutError, OSError):
+                except TimeoutError, OSError:
                     break
                 buffer += chunk
                 while (found := _answer(buffer)) is not None:
@@ -205,7 +205,7 @@ def said(answer: tuple[int, bytes]) -> str:
     try:
         found = json.loads(body)
         return f"{status} {found['code']}"
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return str(status)
 
 

@@ -71,7 +71,7 @@ class Control:
         context = ssl.create_default_context(cadata=self._authority())
         try:
             return context.wrap_socket(socket.create_connection(("127.0.0.1", port), 30), server_hostname=SERVICE)
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return None
 
 

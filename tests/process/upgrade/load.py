@@ -140,7 +140,7 @@ class Lives(Worker):
     def step(self) -> None:
         try:
             next(self._way)
-        except (Refused, Unanswered):
+        except Refused, Unanswered:
             self._way = self._life()
             raise
         self.done.append(time.time())
@@ -216,7 +216,7 @@ def whole(files: Mapping[str, bytes]) -> bool:
     """Whether a pod has the set that all pods have, from one write."""
     try:
         return len({payload.number_of(f"{SET.name}/{field}", files[f"set/{field}"]) for field in SET.fields}) == 1
-    except (KeyError, payload.NotWholeError):
+    except KeyError, payload.NotWholeError:
         return False
 
 

@@ -24,7 +24,7 @@ ENDLESS_SECONDS = 2 * TEMPLATES_TIMEOUT_SECONDS
 def value(rig, name):
     try:
         return (rig.mount / name).read_bytes()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
 
 

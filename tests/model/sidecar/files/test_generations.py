@@ -51,7 +51,7 @@ def through_the_links(root, paths):
     for path in paths:
         try:
             found[path] = (root / path).read_bytes()
-        except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
+        except FileNotFoundError, NotADirectoryError, IsADirectoryError:
             continue
     return found
 

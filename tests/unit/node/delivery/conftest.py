@@ -121,7 +121,7 @@ class Client:
                 for message in self.protocol.receive_data(data):
                     self._take(message)
                 self._news.set()
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             pass
         if not self.deaf:
             self.ended = True

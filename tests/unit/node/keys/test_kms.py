@@ -115,7 +115,7 @@ async def test_a_crash_at_any_step_loses_no_key_and_writes_no_plaintext(first, a
         since, rig.crash_in = len(rig.cluster.history), step
         try:
             await act(rig)
-        except* (Crash, Rejected):
+        except* Crash, Rejected:
             assert rig.crashed
         if rig.crashed is None:
             break

@@ -41,7 +41,7 @@ async def closed_without_a_word(reader: asyncio.StreamReader) -> bool:
     try:
         async with asyncio.timeout(10):
             return await reader.read() == b""
-    except (ConnectionError, ssl.SSLError):
+    except ConnectionError, ssl.SSLError:
         return True
 
 

@@ -228,7 +228,7 @@ def test_cli_leaks_no_value_from_a_malformed_response(everything, make_safe, tls
                 client.recv(65536)
                 client.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}")
                 client.close()
-            except (OSError, ssl.SSLError):
+            except OSError, ssl.SSLError:
                 return
 
     threading.Thread(target=serve, daemon=True).start()

@@ -179,7 +179,7 @@ def test_server_that_is_not_the_store_is_reported(make_safe, tls):
                 client.recv(65536)
                 client.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 6\r\nConnection: close\r\n\r\n<html>")
                 client.close()
-            except (OSError, ssl.SSLError):
+            except OSError, ssl.SSLError:
                 return
 
     threading.Thread(target=serve, daemon=True).start()
