@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import hashlib
-import os
 import tempfile
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
 from ...lab import images
 from ...lab.lab import Lab
+from ..applications.runtimes import NODEJS
 
 HERE: Final = Path(__file__).parent
 JOBS_CODE: Final = (HERE / "jobs.c").read_text()
@@ -29,6 +30,8 @@ class Server:
     """Also that of the folder with its Dockerfile."""
     command: tuple[str, ...]
     check_options: str = ""
+    build: Callable[[Path, str], str] = images.from_dockerfile
+    """Takes the folder and the image's name, and returns the image's ID."""
 
     @property
     def image(self) -> str:
@@ -40,22 +43,13 @@ class Server:
         return {"image": self.image, "command": list(self.command), "probeHeaders": []}
 
     def load_image(self, lab: Lab) -> None:
-        image_id = images.from_dockerfile(HERE / self.name, self.image, *_private_ca_options())
+        image_id = self.build(HERE / self.name, self.image)
         if not lab.has_image(image_id):
             with tempfile.TemporaryDirectory(prefix="raftsafe-shop-") as folder:
                 lab.load(images.saved(self.image, Path(folder, "server.tar")))
 
 
-def _private_ca_options() -> list[str]:
-    """If pip needs a private CA to reach its index, npm gets the same one."""
-    ca = os.environ.get("PIP_CERT")
-    if not ca:
-        return []
-    inside = "/etc/ssl/certs/package-index.pem"
-    return ["--volume", f"{ca}:{inside}:ro", "--build-arg", f"NODE_EXTRA_CA_CERTS={inside}"]
-
-
-NEXTJS: Final = Server("nextjs", ("node", "server.js"))
+NEXTJS: Final = Server("nextjs", ("node", "server.js"), build=NODEJS.build_on)
 RAILS: Final = Server(
     "rails",
     ("puma", "--port=8080", "--threads=1:32", "/code/config.ru"),
