@@ -29,7 +29,8 @@ spec:
       containers:
         - name: web
           image: localhost/raftsafe/examples:1
-          command: [gunicorn, --bind=:8080, --chdir=/code, "django.core.wsgi:get_wsgi_application()"]
+          # This user has no home directory, where gunicorn would create its control socket.
+          command: [gunicorn, --no-control-socket, --bind=:8080, --chdir=/code, "django.core.wsgi:get_wsgi_application()"]
           env: [{name: DJANGO_SETTINGS_MODULE, value: settings}]
           resources:
             requests: {cpu: 50m, memory: 64Mi}

@@ -36,9 +36,9 @@ class Handler(BaseHTTPRequestHandler):
         try:
             reload() if self.path == "/reload" else visit()
             status = 200
-        except (redis.AuthenticationError, redis.ResponseError):
+        except redis.AuthenticationError, redis.ResponseError:
             status = 403
-        except (redis.ConnectionError, redis.TimeoutError):
+        except redis.ConnectionError, redis.TimeoutError:
             status = 503
         self.send_response(status)
         self.end_headers()

@@ -38,6 +38,7 @@ from .load import StoreDisruption, say
 from .nginx import Nginx
 from .reach import table as reach
 from .row import table
+from .runtimes import PYTHON
 from .workloads import IMAGE
 
 KINDS: Final = {kind.name: kind for kind in (Nginx, PostgreSQL, Redis, Django)}
@@ -82,7 +83,7 @@ def prepare(closing: contextlib.ExitStack, machines: int = 3) -> Store:
 
 def load_image(lab: Lab, archive: Path) -> None:
     say(f"building and loading {IMAGE}")
-    if not lab.has_image(images.from_dockerfile(EXAMPLES, IMAGE)):
+    if not lab.has_image(PYTHON.build_on(EXAMPLES, IMAGE)):
         lab.load(images.saved(IMAGE, archive))
 
 

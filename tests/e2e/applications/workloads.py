@@ -1,4 +1,4 @@
-"""The manifests of the matrix: Debian's nginx and gunicorn, in each way to consume a secret.
+"""The manifests of the matrix: unmodified nginx and gunicorn, in each way to consume a secret.
 
 Both present a token to a backend, and respond with the token that it accepted.
 """
@@ -41,7 +41,7 @@ class Program(NamedTuple):
     wrong_token: str = "typo"
 
 
-_GUNICORN: Final = "exec gunicorn --chdir=/programs --timeout=120"
+_GUNICORN: Final = "exec gunicorn --no-control-socket --chdir=/programs --timeout=120"
 _CLIENT: Final = f"rm -f /shared/pid; {_GUNICORN} --bind=:{PORT} --pid=/shared/pid client"
 _PROXY: Final = (
     'sed "s|TOKEN_FILE|$TOKEN_FILE|; s|BACKEND|$BACKEND_SERVICE_HOST|" /programs/proxy.conf > /shared/nginx.conf; '

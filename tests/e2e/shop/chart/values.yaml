@@ -21,7 +21,7 @@ web:
   strategy: {}
   image: localhost/raftsafe/examples:1
   # Each request that waits for the provider needs a thread.
-  command: [gunicorn, --bind=:8080, --threads=64, --timeout=120, --chdir=/django, "shop:application"]
+  command: [gunicorn, --no-control-socket, --bind=:8080, --threads=64, --timeout=120, --chdir=/django, "shop:application"]
   warmUpSeconds: 20
   probeHeaders:
     - {name: Host, value: shop.example}

@@ -29,7 +29,7 @@ def checkout(request):
     try:
         provider.request("GET", caller, headers={"X-Key": os.environ["API_KEY"]})
         is_paid = provider.getresponse().status == 200
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return HttpResponse(status=503)
     finally:
         provider.close()
