@@ -58,7 +58,7 @@ SUITES: Final = (
     Suite("product", "--seeds {seeds}", seeds=10),
     Suite("simulation", "--seeds {seeds} --first 1", seeds=3000),
     Suite("behavior", "--seed {seed} --scripts {seeds} --pods 1500", (LAB,), seeds=300),
-    Suite("fuzz", "--guided"),
+    Suite("fuzz"),
     Suite("logins", "--jobs 2"),
     *map(Suite, ("exhaustive", "mutation", "daytwo", "delivery", "canary", "rotation", "soak")),
     *(Suite(f"upgrade-from-{release}", f"--from {release}", environment="upgrade") for release in RELEASES),
