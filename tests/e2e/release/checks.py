@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import os
+import re
 import shutil
 import sys
 from collections.abc import Callable
@@ -10,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from statefulset import VERSION
-from statefulset.release.output import IMAGE_LIST, Output
+from statefulset.release.output import IMAGE_LIST, IMAGE_NAMES, Output
 
 from ...lab.host import ROOT, LabError, run, until
 from .manual import block
@@ -98,6 +100,15 @@ def audit(site: Site, directory: Path, output: Output) -> None:
     site.run(*script, reference)
     _expect_failure(f"/{digest}/", lambda: site.run(*script, f"{tag}@sha256:{'0' * 64}"))
     _expect_failure("NOT CHECKED", lambda: site.run(*script, f"{tag}-missing@{digest}"))
+
+
+def sboms(site: Site, directory: Path, output: Output) -> None:
+    """Each image's SBOM lists the pinned Python, which dpkg does not know, and Debian's OpenSSL."""
+    (pinned,) = set(re.findall(r"/python-([\d.]+)-", (ROOT / "statefulset/images/python.sha256").read_text()))
+    for name in IMAGE_NAMES:
+        packages = json.loads((output.builds()[0] / f"{name}.spdx.json").read_text())["packages"]
+        versions = {package["name"]: package.get("versionInfo") for package in packages}
+        assert versions.get("python") == pinned and "libssl3t64" in versions, (name, versions)
 
 
 def start(site: Site, directory: Path, output: Output) -> None:
@@ -193,4 +204,6 @@ def clean_up(site: Site, output: Output) -> None:
     site.remove_images()
 
 
-CHECKS: Final = {check.__name__: check for check in (start, verify, repeat, audit, manifests, chart, wheel, mirror)}
+CHECKS: Final = {
+    check.__name__: check for check in (sboms, start, verify, repeat, audit, manifests, chart, wheel, mirror)
+}

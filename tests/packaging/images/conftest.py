@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -70,9 +69,11 @@ class Image:
             (self.root / place.lstrip("/")).mkdir(parents=True, exist_ok=True)  # a runtime makes them too
         variables = dict(each.split("=", 1) for each in self.config["Env"])
         program = [*(entrypoint or self.config["Entrypoint"]), *arguments]
-        path = shutil.which(program[0], path=":".join(f"{self.root}{each}" for each in variables["PATH"].split(":")))
+        # A link is not followed here, because an absolute one would lead to the host's files.
+        candidates = (f"{folder}/{program[0]}" for folder in variables["PATH"].split(":"))
+        path = next((each for each in candidates if os.path.lexists(f"{self.root}{each}")), None)
         assert path is not None, f"{program[0]} is not in the image"
-        program[0] = path.removeprefix(str(self.root))
+        program[0] = path
         variables |= {
             "MEMORY": " ".join(memory),
             "BINDS": " ".join(f"{source}:{target}" for source, target in (binds or {}).items()),

@@ -18,6 +18,7 @@ from ...fakes.reserved_port import reserved_ports
 from ...lab.images import NAMES
 from ...waiting import until
 
+IMAGES = Path(__file__).parents[3] / "statefulset" / "images"
 MIB = 1 << 20
 DRIVERS = {"psycopg", "pymysql", "redis"}
 UNUSED = {"rich", "pygments", "markdown_it", "mdurl", "trustme", "aiohttp_retry", "cffi", "pycparser"}
@@ -42,6 +43,24 @@ def test_the_sizes_are_told_and_kept(images):
 def test_debian_and_python_are_one_layer_for_all(images):
     assert len({image.layers[0] for image in images.values()}) == 1
     assert {len(image.layers) for image in images.values()} == {2}
+
+
+def test_the_pinned_python_is_the_only_one_and_scanners_see_it(images):
+    (pinned,) = set(re.findall(r"/python-([\d.]+)-", (IMAGES / "python.sha256").read_text()))
+    for image in images.values():
+        code = "import platform; print(platform.python_version())"
+        assert image.run("-c", code, entrypoint=["python"]) == (0, f"{pinned}\n", "")
+        assert not list(image.root.glob("usr/bin/python*"))
+        record = json.loads((image.root / "usr/local/conda-meta/python.json").read_text())
+        assert (record["name"], record["version"], record["license"]) == ("python", pinned, "Python-2.0")
+        assert list(image.root.glob("usr/local/lib/python3*/LICENSE.txt"))
+
+
+def test_python_brings_no_library_installer_or_build_path(images):
+    local = images["sidecar"].root / "usr/local"
+    assert [path for pattern in ("lib*.so*", "*.a", "*.h", "*.whl") for path in local.rglob(pattern)] == []
+    code = "import sysconfig; print(sysconfig.get_config_var('LIBDIR'))"
+    assert images["sidecar"].run("-c", code, entrypoint=["python"]) == (0, "/usr/local/lib\n", "")
 
 
 LOADED = """
@@ -108,7 +127,8 @@ for package in (node, statefulset):
         except ModuleNotFoundError as error:
             print("missing", error.name.partition(".")[0], module.name)
 for name, module in list(sys.modules.items()):
-    if (cached := vars(module).get("__cached__")) and not os.path.exists(cached):
+    spec = vars(module).get("__spec__")
+    if spec and spec.cached and not os.path.exists(spec.cached):
         print("uncompiled", name)
 """
 
