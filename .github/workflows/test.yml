@@ -28,7 +28,7 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
-          fetch-depth: 0 # the upgrades, and the checks of the Python interface and of behavior, need earlier releases
+          fetch-depth: 0 # the upgrade and the comparison of behavior need the last release
           persist-credentials: false
       - run: .github/prepare
       - run: sudo --preserve-env=CI,RAFTSAFE_BASE .ci/run "$PART"

@@ -21,5 +21,3 @@ store continues from the last one.
     cut_off.py    delays a canary for a pod without a connection; podless.py finds workloads whose pod is to come
     consumers.py  tells users how the workloads of a secret are configured
 """
-
-from node import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

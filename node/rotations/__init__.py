@@ -8,5 +8,3 @@ there.
 The pods are listed after the version was committed. A pod that starts later gets that version or a newer one
 (node/delivery/first_set.py). So no two pods are ever more than one step apart.
 """
-
-from node import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

@@ -6,5 +6,3 @@ revocations.py  detects revoked workload tokens; binding_watch.py watches their 
 authorizer.py   authenticates and authorizes users of the admin API; answer_cache.py keeps the answers
 api_queue.py    paces the requests to the API server, which node/kube/ sends
 """
-
-from node import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

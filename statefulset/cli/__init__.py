@@ -15,5 +15,3 @@ printing.py     prints tables and errors; effects.py reports what a write did; _
 batches.py      sends the secrets of an apply; sealing.py encrypts values for Git
 backup_file.py  reads and writes backups; recovery.py handles their keys
 """
-
-from statefulset import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

@@ -7,5 +7,3 @@ decoding.py   converts JSON to the model's types; merge.py joins the answers of 
 _accounts.py  resolves the service accounts that a SafeSecret names without a namespace
 canaries.py   lists and describes a feature for all callers, as do rotations.py, appliers.py and expiries.py
 """
-
-from statefulset import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

@@ -10,5 +10,3 @@ webhook.py    keeps the webhook configurations, as bundle.py and services.py kee
 trouble.py    finds the problems that become Events, and event_schedule.py paces those
 store.py      is the client of the store; isolation.py keeps one team's object from ending a task
 """
-
-from statefulset import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

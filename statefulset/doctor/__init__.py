@@ -9,5 +9,3 @@ moves/      checks workloads, in manifests or in the cluster
 
 A `machine` is a Kubernetes node, or its name.
 """
-
-from statefulset import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

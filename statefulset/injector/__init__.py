@@ -9,5 +9,3 @@ patch.py        builds the patch, with gate.py, _hold.py, variables.py, pod_file
 sizing/         chooses the sidecar's requests and limits
 replacement/    rewrites the references to Kubernetes Secrets
 """
-
-from statefulset import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

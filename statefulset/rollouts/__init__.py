@@ -11,5 +11,3 @@ _present_value.py    says whether checks or pods already fail with the value fro
 _obstacles.py        reads from Events why a workload gets no new pods
 crashes.py           finds workloads that fail with a version, as does hung_pods.py; gather_crashes.py reads for both
 """
-
-from statefulset import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

@@ -9,5 +9,3 @@ leftovers.py   finds what still needs a replaced Secret; renderings.py finds wha
 
 A workload is *moved* if it has the annotation `raftsafe.io/replace-secrets`.
 """
-
-from statefulset import _old_paths  # noqa: F401 - serves the released paths of the modules that moved from here

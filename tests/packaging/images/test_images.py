@@ -13,7 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from ...fakes import old_imports
 from ...fakes.reserved_port import reserved_ports
 from ...lab.images import NAMES
 from ...waiting import until
@@ -138,11 +137,6 @@ def test_all_that_raftsafe_imports_is_present_and_compiled(images, name):
     returned, out, err = images[name].run("-c", IMPORT_ALL, entrypoint=["python"])
     assert returned == 0, err
     assert out == ""
-
-
-@pytest.mark.parametrize("name", ["node", "control"])
-def test_released_import_paths_give_the_same_modules(images, name):
-    assert images[name].run("-c", old_imports.program(), entrypoint=["python"]) == (0, "", "")
 
 
 @pytest.mark.parametrize("name", ["node", "control"])

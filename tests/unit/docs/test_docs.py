@@ -10,7 +10,6 @@ import pytest
 from node.store.levels import RELEASES
 from statefulset import VERSION
 
-from ...fakes.old_imports import NEW_PATHS
 from .manual import (
     FENCE,
     LINK,
@@ -99,8 +98,7 @@ def test_every_large_folder_has_a_map_of_files_that_exist() -> None:
     ]
     large = [folder for folder in folders if len(list(folder.glob("*.py"))) >= 20]
     assert ROOT / "node/raft" in large
-    split_off = {ROOT.joinpath(*path.split(".")[:-1]) for path in NEW_PATHS.values()}
-    for folder in {*large, *split_off}:
+    for folder in large:
         rows = re.findall(r"^ *\w+(?:\.py|/)  .*", (folder / "__init__.py").read_text("utf-8"), re.MULTILINE)
         named = re.findall(r"(?<![\w/])\w+\.py", "\n".join(rows))
         assert rows, folder

@@ -15,7 +15,6 @@ import pytest
 from statefulset.__main__ import ACTIONS
 from statefulset.cli.group import COMMANDS
 
-from ...fakes import old_imports
 from ...lab import images
 
 pytestmark = pytest.mark.slow
@@ -124,13 +123,6 @@ def test_command_that_is_left_out_says_where_to_run_it(sites, command, arguments
         f"safe: raftsafe's images do not include `safe {command}` (usage)\n"
         f"hint: run it on your own computer, after `pip install 'raftsafe[{extra}]'`\n"
     )
-
-
-@pytest.mark.parametrize("image", ["node", "control"])
-def test_released_import_paths_give_the_same_modules(sites, image):
-    done = python(sites[image], "-c", old_imports.program() + "print(module.__file__)")
-    assert done.returncode == 0, done.stderr
-    assert done.stdout.startswith(str(sites[image]))
 
 
 def test_manifests_and_chart_need_no_file_that_is_left_out(sites, tmp_path):

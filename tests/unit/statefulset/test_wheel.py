@@ -12,8 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from ...fakes import old_imports
-
 pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[3]
@@ -64,12 +62,6 @@ def test_the_pages_that_hints_name_are_there(installed: Path) -> None:
     done = run(installed, "safe", "--help")
     (folder,) = (line.partition(": ")[2] for line in done.stdout.splitlines() if line.startswith("Manual: "))
     assert sorted(os.listdir(ROOT / "docs")) == sorted(os.listdir(folder))
-
-
-def test_released_import_paths_give_the_same_modules(installed: Path) -> None:
-    done = run(installed, "python", "-c", old_imports.program() + "print(module.__file__)")
-    assert done.returncode == 0, done.stderr
-    assert done.stdout.startswith(str(installed))
 
 
 def test_another_package_of_the_same_name_breaks_nothing(installed: Path) -> None:
