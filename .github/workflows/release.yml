@@ -1,4 +1,4 @@
-# A tag such as v0.11.0 makes a release. `python -m statefulset.release` does the work, and `tox run -e release` rehearses
+# A tag such as v0.11.0 makes a release. `python -m raftsafe.install.release` does the work, and `tox run -e release` rehearses
 # it. See .github/CONTRIBUTING.md, "Making a release".
 name: release
 on:
@@ -63,7 +63,7 @@ jobs:
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
           python3 -m venv .venv && .venv/bin/pip install -q 'tox>=4'
       - name: Build
-        run: sudo .venv/bin/python -m statefulset.release images && sudo chown -R "$USER" out
+        run: sudo PYTHONPATH=statefulset .venv/bin/python -m raftsafe.install.release images && sudo chown -R "$USER" out
       - name: Start a store and an injected pod in these images
         run: sudo --preserve-env=CI,RAFTSAFE_LAYOUTS .venv/bin/tox run -e images -- -k "read_only or three_pods or test_pod"
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
@@ -97,14 +97,15 @@ jobs:
         run: |
           .github/prepare
           tests/e2e/release/install
-          python3 -m venv .venv && .venv/bin/pip install -q --require-hashes --no-deps -r statefulset/images/node.lock
+          python3 -m venv .venv && .venv/bin/pip install -q --require-hashes --no-deps -r statefulset/raftsafe/install/images/node.lock
       - name: Publish in the registry
         env:
           TOKEN: ${{ github.token }}
         run: |
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
           PATH=$(tests/e2e/release/install):$PATH
-          .venv/bin/python -m statefulset.release package publish --registry "ghcr.io/${GITHUB_REPOSITORY,,}" --keyless
+          PYTHONPATH=statefulset .venv/bin/python -m raftsafe.install.release package publish \
+            --registry "ghcr.io/${GITHUB_REPOSITORY,,}" --keyless
       - name: Attach the files to the GitHub release
         env:
           GH_TOKEN: ${{ github.token }}

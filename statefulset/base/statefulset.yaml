@@ -237,7 +237,7 @@ spec:
               - serviceAccountToken:
                   path: token
                   expirationSeconds: 3600
-              # For when the cluster's issuer or signing key is replaced: see node/kube/own_token.py.
+              # For when the cluster's issuer or signing key is replaced: see node/raftsafe/node/kube/own_token.py.
               - serviceAccountToken:
                   path: token-spare
                   expirationSeconds: 600

@@ -19,8 +19,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from statefulset import installation, manifests
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
+from raftsafe.install import installation, manifests
 
 from ..process.integrations.control_plane import ControlPlane, control_plane
 from ..process.upgrade import builds

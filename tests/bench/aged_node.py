@@ -25,8 +25,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from node.model import routes
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
+from raftsafe.model.api import routes
 
 from .children import BenchError, disk
 from .generator import fleet

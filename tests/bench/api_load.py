@@ -25,8 +25,8 @@ from typing import Any, Final, NamedTuple
 
 import httpx
 
-from statefulset import installation
-from statefulset.dev import programs
+from raftsafe.dev import programs
+from raftsafe.install import installation
 
 from ..process.integrations.control_plane import ControlPlane, control_plane
 from .children import BenchError, disk

@@ -22,9 +22,9 @@ from pathlib import Path
 
 import uvloop
 
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster
-from statefulset.dev.processes import Program
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster
+from raftsafe.dev.processes import Program
 
 from ..checkout import IMPORT_FROM_ROOT
 from .children import BenchError

@@ -10,7 +10,7 @@ import asyncio
 import os
 import time
 
-from node.certificates import checks
+from raftsafe.node.certificates import checks
 
 from ..fakes.certificates import NOW_MS, issue
 

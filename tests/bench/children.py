@@ -19,8 +19,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from sidecar.settings import mounts
-from statefulset.dev.processes import bound
+from raftsafe.dev.processes import bound
+from raftsafe.sidecar.settings import mounts
 
 from ..checkout import ROOT
 

@@ -23,8 +23,8 @@ import threading
 import time
 from pathlib import Path
 
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster, Options
 
 from ..waiting import until
 

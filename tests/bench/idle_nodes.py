@@ -20,9 +20,9 @@ import time
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from statefulset.dev import claims, programs
-from statefulset.dev.harness import DevCluster, Options
-from statefulset.dev.processes import bound
+from raftsafe.dev import claims, programs
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.dev.processes import bound
 
 SETTLE = 10.0
 SECONDS = 20.0

@@ -30,7 +30,7 @@ from pathlib import Path
 from aiohttp.test_utils import TestClient, TestServer
 from statefulset.injector.server import application
 
-from node.kube.kube_api import ApiUnavailable
+from raftsafe.node.kube.kube_api import ApiUnavailable
 
 from ..checkout import ROOT
 from ..fakes import heavy_lists, object_readers

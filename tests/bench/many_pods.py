@@ -29,14 +29,14 @@ from typing import Any, NamedTuple
 
 import jsonpatch
 
-from sidecar.wire import reasons
-from statefulset import installation
-from statefulset.controller.bundle import BUNDLE
-from statefulset.dev import programs, reviews
-from statefulset.dev.harness import DevCluster
-from statefulset.dev.issuer import ADMIN
-from statefulset.injector import admission
-from statefulset.injector.patch import InjectorSettings
+from raftsafe.control.controller.bundle import BUNDLE
+from raftsafe.control.injector import admission
+from raftsafe.control.injector.patch import InjectorSettings
+from raftsafe.dev import programs, reviews
+from raftsafe.dev.harness import DevCluster
+from raftsafe.dev.issuer import ADMIN
+from raftsafe.install import installation
+from raftsafe.sidecar.wire import reasons
 
 from ..process.integrations import kubelet
 from ..process.integrations.control_plane import ControlPlane, control_plane

@@ -19,8 +19,8 @@ import sys
 import time
 from pathlib import Path
 
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster, Options
 
 ROUNDS = 5
 SETTLE = 3.0
@@ -56,7 +56,7 @@ def start(cluster: DevCluster, plain: bool, optimize: bool) -> subprocess.Popen[
     )
     if not plain:
         env |= {"SAFE_RENDER": "app.env=env", "SAFE_NOTIFY": "signal WINCH nobody-of-this-name debounce=0.5 retries=0"}
-    command = [sys.executable, *(["-OO"] if optimize else []), "-m", "sidecar", "run"]
+    command = [sys.executable, *(["-OO"] if optimize else []), "-m", "raftsafe.sidecar", "run"]
     return subprocess.Popen(command, env=env, stderr=subprocess.DEVNULL)
 
 

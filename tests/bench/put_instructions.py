@@ -21,8 +21,8 @@ from typing import Final
 
 import uvloop
 
-from statefulset.dev import programs
-from statefulset.dev.processes import Program
+from raftsafe.dev import programs
+from raftsafe.dev.processes import Program
 
 from .children import BenchError, disk
 from .large.results import RELEASE

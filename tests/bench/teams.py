@@ -26,9 +26,9 @@ from typing import Any
 
 import uvloop
 
-from node.api.pacing import FAVOR_SECONDS
-from statefulset import installation
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
+from raftsafe.install import installation
+from raftsafe.node.api.pacing import FAVOR_SECONDS
 
 from ..fakes.sidecars import start_sidecars
 from .load import files, pods

@@ -9,9 +9,9 @@ import json
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, Protocol
 
-from statefulset.kube import pod_status
-from statefulset.kube.errors import ForbiddenError, UnavailableError
-from statefulset.transport.stream import Stream
+from raftsafe.kube import pod_status
+from raftsafe.kube.errors import ForbiddenError, UnavailableError
+from raftsafe.kube.transport.stream import Stream
 
 from ..waiting import poll
 

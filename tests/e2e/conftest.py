@@ -4,7 +4,7 @@ Progress goes to standard output. The tests need `kubectl` and cluster admin acc
 
 - RAFTSAFE_CONTEXT: the kubeconfig's context, if it is not the current one.
 - RAFTSAFE_NODE_IMAGE, RAFTSAFE_CONTROL_IMAGE, RAFTSAFE_SIDECAR_IMAGE: preloaded images. The defaults are the names from
-  statefulset/images/build.
+  statefulset/raftsafe/install/images/build.
 - RAFTSAFE_BARE_IMAGE: an image with only a static program, `show`, that prints its environment. The default is the node
   image.
 - RAFTSAFE_STORAGE_CLASS: empty for volumes without a class. The default is a class with three unbound volumes, then the

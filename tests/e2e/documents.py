@@ -24,7 +24,7 @@ IMAGES = {
 BARE = os.environ.get("RAFTSAFE_BARE_IMAGE")
 """An image with one static program in /bin, `show`, which prints its environment."""
 
-SAFE = (sys.executable, "-m", "statefulset.cli")
+SAFE = (sys.executable, "-m", "raftsafe.cli")
 
 USERS = {"Deployment": 1000, "Job": 0}
 """Who the applications run as: seldom the sidecar's own user, and what root may read in a volume that it does not own is

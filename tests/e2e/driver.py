@@ -19,11 +19,11 @@ import yaml
 from kubernetes import client, config, stream
 from kubernetes.client.exceptions import ApiException
 
-from statefulset.kube import pod_status
-from statefulset.kube.api import Api, Document
-from statefulset.kube.errors import ForbiddenError, UnavailableError
-from statefulset.kube.kubeconfig import KubeconfigUser
-from statefulset.transport.stream import Stream
+from raftsafe.kube import pod_status
+from raftsafe.kube.api import Api, Document
+from raftsafe.kube.errors import ForbiddenError, UnavailableError
+from raftsafe.kube.kubeconfig import KubeconfigUser
+from raftsafe.kube.transport.stream import Stream
 
 from ..waiting import poll
 from . import ahead, state, storage

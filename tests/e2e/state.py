@@ -7,9 +7,9 @@ from typing import Any, Final
 
 import yaml
 
-from statefulset.kube import pod_status
-from statefulset.kube.api import Api
-from statefulset.kube.errors import ForbiddenError, UnavailableError
+from raftsafe.kube import pod_status
+from raftsafe.kube.api import Api
+from raftsafe.kube.errors import ForbiddenError, UnavailableError
 
 Document = dict[str, Any]
 

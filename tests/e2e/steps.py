@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 import yaml
 
-from statefulset.kube.api import Document
-from statefulset.kube.errors import UnavailableError
+from raftsafe.kube.api import Document
+from raftsafe.kube.errors import UnavailableError
 
 from ..lab.lab import Lab
 from .charts.namespace import Namespace

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from statefulset import VERSION
-from statefulset.controller.webhook import API_GROUP
+from raftsafe.control.controller.webhook import API_GROUP
+from raftsafe.version import VERSION
 
 from ..lab import host
 from .documents import APP, SAFE, STORE, is_ready, workload

@@ -20,8 +20,8 @@ from urllib.parse import urlsplit
 import pytest
 import yaml
 
-from node.crypto import rings
-from statefulset.installation import CONTROL_SELECTOR
+from raftsafe.install.installation import CONTROL_SELECTOR
+from raftsafe.node.crypto import rings
 
 from ..fakes.folders import contents
 from ..lab.kms import plugin

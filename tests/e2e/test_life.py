@@ -14,8 +14,8 @@ import pytest
 import yaml
 from kubernetes.client.exceptions import ApiException
 
-from statefulset.kube.api import Document
-from statefulset.kube.errors import ForbiddenError, UnavailableError
+from raftsafe.kube.api import Document
+from raftsafe.kube.errors import ForbiddenError, UnavailableError
 
 from .documents import APP, BARE, PATHS, STORE, folder, installation, workload
 from .driver import PODS, REASON, SET, Driver, said

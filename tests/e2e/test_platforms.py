@@ -14,7 +14,7 @@ import pytest
 import yaml
 from kubernetes.client.exceptions import ApiException
 
-from statefulset.kube.kubeconfig import KubeconfigUser
+from raftsafe.kube.kubeconfig import KubeconfigUser
 
 from . import assigned
 from .documents import APP, STORE, installation, workload

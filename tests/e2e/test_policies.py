@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from statefulset import VERSION
+from raftsafe.version import VERSION
 
 from ..lab import host
 from ..lab.lab import Lab

@@ -16,16 +16,16 @@ from typing import Any
 
 import pytest
 
-from node.model import queries, requests, routes
-from sidecar.wire import messages as m
-from sidecar.wire.protocol import VERSIONS, ClientProtocol
-from statefulset.client import tunnel
-from statefulset.client.connection import TUNNEL_NAME, ClusterOptions, Connection
-from statefulset.client.errors import ClientError
-from statefulset.client.http import Client
-from statefulset.installation import DELIVERY_AUDIENCE, DELIVERY_PORT
-from statefulset.rollouts import rollouts
-from statefulset.transport.stream import TunneledTls
+from raftsafe.client import tunnel
+from raftsafe.client.connection import TUNNEL_NAME, ClusterOptions, Connection
+from raftsafe.client.errors import ClientError
+from raftsafe.client.http import Client
+from raftsafe.client.rollouts import rollouts
+from raftsafe.install.installation import DELIVERY_AUDIENCE, DELIVERY_PORT
+from raftsafe.kube.transport.stream import TunneledTls
+from raftsafe.model.api import queries, requests, routes
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.protocol import VERSIONS, ClientProtocol
 
 from .documents import APP, LAB, STORE, workload
 from .driver import PATIENCE, REASON, Driver

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 import yaml
 
-from statefulset.installation import CONTROL_SELECTOR
-from statefulset.kube import pod_status
-from statefulset.kube.errors import ForbiddenError
+from raftsafe.install.installation import CONTROL_SELECTOR
+from raftsafe.kube import pod_status
+from raftsafe.kube.errors import ForbiddenError
 
 from .documents import APP, STORE, installation, is_ready
 from .driver import OTHER, PODS, REASON, SET, Driver, said

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 import yaml
 
-from statefulset.kube.api import Document
+from raftsafe.kube.api import Document
 
 from .documents import APP, IMAGES, SAFE, folder, installation, is_ready, printed, workload
 from .driver import PODS, REASON, Driver, said

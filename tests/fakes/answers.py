@@ -7,7 +7,7 @@ import functools
 import msgspec
 from msgspec import inspect
 
-from statefulset.client.decoding import decode, to_json
+from raftsafe.client.decoding import decode, to_json
 
 EMPTY = {inspect.StrType: "", inspect.IntType: 0, inspect.BoolType: False, inspect.DictType: {}}
 EMPTY |= {inspect.VarTupleType: [], inspect.UnionType: None}

@@ -17,8 +17,8 @@ from urllib.parse import parse_qsl, urlsplit
 
 import trustme
 
-from statefulset.kube import pod_status
-from statefulset.kube.api import utc_now
+from raftsafe.kube import pod_status
+from raftsafe.kube.api import utc_now
 
 from . import streams
 from .cluster import Cluster, Document, Key, Refusal

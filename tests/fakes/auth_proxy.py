@@ -14,7 +14,7 @@ from pathlib import Path
 
 import trustme
 
-from statefulset.kube.kubeconfig import KubeconfigUser
+from raftsafe.kube.kubeconfig import KubeconfigUser
 
 from .relay import relay
 

@@ -15,9 +15,9 @@ from typing import Any
 
 import pytest
 
-from statefulset import manifests
-from statefulset.chaos.logs import json_lines, writer_log
-from statefulset.chaos.permissions import Permission
+from raftsafe.dev.chaos.logs import json_lines, writer_log
+from raftsafe.dev.chaos.permissions import Permission
+from raftsafe.install import manifests
 
 from .apiserver import ApiServer
 from .cluster import Cluster, Document
@@ -116,9 +116,9 @@ class Machine:
         if self.status is not None:
             return self.status
         module, asked = command(pod)
-        if module == "statefulset.chaos.reader":
+        if module == "raftsafe.dev.chaos.reader":
             return Reader(self, pod, log)
-        assert module == "statefulset.chaos.writer"
+        assert module == "raftsafe.dev.chaos.writer"
         assert asked["servers"] == [f"https://{node}.safe-peers.raftsafe.svc:8500" for node in NODES]
         asked |= {"servers": [self._url], "ca": str(self.folder / "ca.pem"), "token": str(self.folder / "store-token")}
         asked["tell"] = 0.05

@@ -15,7 +15,7 @@ import uuid
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from statefulset.dev.reviews import permits
+from raftsafe.dev.reviews import permits
 
 Document = dict[str, Any]
 Key = tuple[str, str, str, str]

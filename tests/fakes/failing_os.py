@@ -5,8 +5,8 @@ from __future__ import annotations
 import errno
 import os
 
-from sidecar.files import generations as files_module
-from sidecar.files import tree as tree_module
+from raftsafe.sidecar.files import generations as files_module
+from raftsafe.sidecar.files import tree as tree_module
 
 
 def calls(monkeypatch, through):

@@ -2,7 +2,7 @@
 
 Starting Python and importing `safe` takes twice as long as a typical command, and the tests run hundreds. Each run is a
 separate process that calls the real `main`, with its own arguments, environment, standard streams and exit code. Tests
-of startup, terminals and shells use `python -m statefulset.cli` instead.
+of startup, terminals and shells use `python -m raftsafe.cli` instead.
 """
 
 from __future__ import annotations
@@ -119,13 +119,13 @@ def _serve(control: socket.socket) -> list[str]:
 
 
 def _main() -> None:
-    from statefulset.cli import __main__, group, run  # noqa: F401 - run: for what it imports
+    from raftsafe.cli import __main__, group, run  # noqa: F401 - run: for what it imports
 
     for name, target in group.COMMANDS.items():
         if name not in UNUSED:
             importlib.import_module(target.partition(":")[0])
-    importlib.import_module("statefulset.client.http")
-    importlib.import_module("statefulset.kube.api")
+    importlib.import_module("raftsafe.client.http")
+    importlib.import_module("raftsafe.kube.api")
     gc.freeze()  # otherwise each run collects the shared objects when it exits
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reaps the intermediate processes
     sys.argv[1:] = _serve(socket.socket(fileno=int(sys.argv[1])))

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from statefulset.injector import _hold, pods
-from statefulset.injector.annotations import read_options
+from raftsafe.control.injector import hold, pods
+from raftsafe.control.injector.annotations import read_options
 
-IMAGE_PROGRAMS = Path(__file__).parents[2] / "statefulset" / "images"
+IMAGE_PROGRAMS = Path(__file__).parents[2] / "statefulset/raftsafe/install/images"
 
 
 class Application:
@@ -67,7 +67,7 @@ def application() -> Iterator[Application]:
 def probe(target: Path) -> subprocess.CompletedProcess[str]:
     """Run the webhook's readiness probe on a sidecar's directory, without its waits."""
     options = read_options({"raftsafe.io/verify": "http GET http://127.0.0.1/ hold=yes"}, "shop")
-    *shell, script = _hold.sidecar_fields(options)["readinessProbe"]["exec"]["command"]
+    *shell, script = hold.sidecar_fields(options)["readinessProbe"]["exec"]["command"]
     script = script.replace(pods.FILES_PATH, '"$SAFE_TARGET"').replace("SAFE_CHECK_WAIT=", "UNUSED=")
     environment = {"SAFE_TARGET": str(target), "PATH": f"{IMAGE_PROGRAMS}:{os.defpath}"}
     command = [*shell, "sleep() { :; }\n" + script]

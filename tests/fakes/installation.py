@@ -15,8 +15,8 @@ from typing import Any
 
 import trustme
 
-from statefulset import manifests
-from statefulset.doctor.gathering.gather import path_of
+from raftsafe.cli.doctor.gathering.gather import path_of
+from raftsafe.install import manifests
 
 from .apiserver import ApiServer, parse_path
 from .cluster import Cluster

@@ -19,8 +19,8 @@ from typing import Any, Protocol
 
 import jsonpatch
 
-from statefulset.injector.admission import review
-from statefulset.injector.patch import InjectorSettings
+from raftsafe.control.injector.admission import review
+from raftsafe.control.injector.patch import InjectorSettings
 
 from .apiserver import ApiServer
 from .cluster import Document, Refusal

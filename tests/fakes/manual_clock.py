@@ -6,7 +6,7 @@ from __future__ import annotations
 class ManualClock:
     """Stands still until a test changes `seconds` (monotonic) or `wall` (milliseconds since the epoch).
 
-    It is a node.clock.Clock, a function that returns the monotonic time, and a stand-in for the module `time`.
+    It is a raftsafe.node.base.clock.Clock, a function that returns the monotonic time, and a stand-in for the module `time`.
     """
 
     def __init__(self, seconds: float = 1000.0, wall: int = 1_800_000_000_000, *, longest_jitter: bool = False) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from statefulset import manifests
+from raftsafe.install import manifests
 
 from .apiserver import ApiServer
 from .cluster import Cluster, Refusal

@@ -9,20 +9,20 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from node.clock import SystemClock
-from node.kube.census import Census, list_objects
-from node.kube.kube_api import KubeApi
-from node.tokens.resource_watch import ResourceWatch
-from statefulset.doctor.egress import Destination
-from statefulset.doctor.finding import Finding
-from statefulset.doctor.moves import checks, prediction
-from statefulset.doctor.moves.gathering import gather
-from statefulset.doctor.moves.objects import Object
-from statefulset.doctor.moves.scene import Scene
-from statefulset.injector.patch import InjectorSettings
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import Endpoint
-from statefulset.kube.session import Session
+from raftsafe.cli.doctor.egress import Destination
+from raftsafe.cli.doctor.finding import Finding
+from raftsafe.cli.doctor.moves import checks, prediction
+from raftsafe.cli.doctor.moves.gathering import gather
+from raftsafe.cli.doctor.moves.objects import Object
+from raftsafe.cli.doctor.moves.scene import Scene
+from raftsafe.control.injector.patch import InjectorSettings
+from raftsafe.kube.api import Api
+from raftsafe.kube.endpoint import Endpoint
+from raftsafe.kube.session import Session
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.kube.census import Census, list_objects
+from raftsafe.node.kube.kube_api import KubeApi
+from raftsafe.node.tokens.resource_watch import ResourceWatch
 
 INJECTOR = InjectorSettings("sidecar", "safe-delivery.raftsafe:8400")
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-SAFE_ENV = Path(__file__).parents[2] / "statefulset" / "images" / "safe-env.c"
+SAFE_ENV = Path(__file__).parents[2] / "statefulset/raftsafe/install/images/safe-env.c"
 SHOW = """
 #include <string.h>
 #include <unistd.h>

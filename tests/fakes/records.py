@@ -8,11 +8,11 @@ from collections.abc import Mapping
 import msgpack
 from msgspec.structs import replace
 
-from node.model.attributes import KEPT, NAMES, NONE, Attributes
-from node.store.canary import Canary
-from node.store.changes import Change
-from node.store.commands import Put
-from node.store.rotation import Rotation
+from raftsafe.model.attributes import KEPT, NAMES, NONE, Attributes
+from raftsafe.node.store.canary import Canary
+from raftsafe.node.store.changes import Change
+from raftsafe.node.store.commands import Put
+from raftsafe.node.store.rotation import Rotation
 
 
 def built(kind, **fields):

@@ -12,7 +12,7 @@ from typing import Any
 
 from .forked import forking
 
-IN_SHELL = shlex.join([sys.executable, "-m", "statefulset.cli"])
+IN_SHELL = shlex.join([sys.executable, "-m", "raftsafe.cli"])
 """The command for `safe`, quoted for a shell."""
 
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable
 from typing import Final
 
-from statefulset.dev.harness import DevCluster, Workload
+from raftsafe.dev.harness import DevCluster, Workload
 
 from ..waiting import poll
 

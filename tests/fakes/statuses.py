@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from statefulset.dev.harness import READY_TIMEOUT_SECONDS, DevCluster
+from raftsafe.dev.harness import READY_TIMEOUT_SECONDS, DevCluster
 
 from ..waiting import poll
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from node.store.levels import NEWEST, RELEASES
-from node.store.records import Limits
-from node.store.store import Store
+from raftsafe.node.store.levels import NEWEST, RELEASES
+from raftsafe.node.store.records import Limits
+from raftsafe.node.store.store import Store
 
 
 def new_store(level: int = NEWEST, **limits: int) -> Store:

@@ -23,7 +23,7 @@ PACKAGES: Final = ("node", "sidecar", "statefulset")
 
 def names_in(source: Path) -> list[str]:
     """Return the images that these sources have. Releases before 0.7.0 lack the applier."""
-    return [name for name in NAMES if (source / "statefulset" / "images" / f"{name}.Dockerfile").exists()]
+    return [name for name in NAMES if (source / "statefulset/raftsafe/install/images" / f"{name}.Dockerfile").exists()]
 
 
 def tag_of(name: str, source: Path) -> str:
@@ -38,7 +38,7 @@ def _project(source: Path) -> dict[str, Any]:
 def build(source: Path, *options: str, names: Sequence[str] = ()) -> list[str]:
     """Run the build script of these sources, which may be a release's, by default for all images. Return their tags."""
     ca = ["-c", os.environ["PIP_CERT"]] if os.environ.get("PIP_CERT") else []
-    script = source / "statefulset" / "images" / "build"
+    script = source / "statefulset/raftsafe/install/images/build"
     return _twice(script, "-b", base_image(source), *ca, *options, *(names or names_in(source))).split()
 
 
@@ -56,7 +56,7 @@ def saved(image: str, archive: Path) -> Path:
 
 def base_image(source: Path) -> str:
     """Return the name of the Debian image for these sources, and make it if necessary."""
-    folder = source / "statefulset" / "images"
+    folder = source / "statefulset/raftsafe/install/images"
     (suite,) = re.findall(r"^base=\S+/debian:(\w+)-slim", (folder / "build").read_text(), re.M)
     base = os.environ.get("RAFTSAFE_BASE") or f"localhost/raftsafe/base:{suite}"
     if not os.environ.get("RAFTSAFE_BASE"):
@@ -119,7 +119,7 @@ def _adapt_launchers(source: Path, folder: Path) -> None:
 def _built_earlier(name: str, project: dict[str, Any]) -> str:
     """Return an image with today's recipe and dependencies, and build it if there is none."""
     others = set(NAMES) - {name}
-    recipes = sorted(each for each in (ROOT / "statefulset" / "images").iterdir() if each.is_file())
+    recipes = sorted(each for each in (ROOT / "statefulset/raftsafe/install/images").iterdir() if each.is_file())
     digest = hashlib.sha256(json.dumps(project).encode())
     digest.update(b"".join(each.read_bytes() for each in recipes if each.stem not in others))
     prefix = f"localhost/raftsafe-lab/{digest.hexdigest()[:12]}"
@@ -131,7 +131,7 @@ def _built_earlier(name: str, project: dict[str, Any]) -> str:
 
 def install(name: str, source: Path, site: Path) -> None:
     """Put into `site` the parts of raftsafe that the image `name` has if it is built from `source`."""
-    prune = source / "statefulset" / "images" / "prune"
+    prune = source / "statefulset/raftsafe/install/images/prune"
     # Before 0.7.0, only the sidecar's image left anything out.
     for package in ("sidecar",) if name == "sidecar" and not prune.exists() else PACKAGES:
         shutil.rmtree(site / package, ignore_errors=True)

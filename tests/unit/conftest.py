@@ -8,7 +8,11 @@ from typing import Any
 
 import pytest
 
-from node.store.levels import NEWEST
+from raftsafe.node.store.levels import NEWEST
+
+from .store_fixtures import api, make_safe, make_server, memory, nowhere, safe, server, tls
+
+__all__ = ["api", "make_safe", "make_server", "memory", "nowhere", "safe", "server", "tls"]
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -7,13 +7,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.canaries import replicas, workloads
-from node.clock import SystemClock
-from node.kube.census import Census, reading_of
-from node.model import pods
-from node.model.workloads import RESTARTED_AT
-from statefulset.controller.restarting import plan as restart_plan
-from statefulset.kube import pod_health, pod_status, pod_summary, scheduling
+from raftsafe.control.controller.restarting import plan as restart_plan
+from raftsafe.kube import pod_health, pod_status, pod_summary, scheduling
+from raftsafe.model.kube import pods
+from raftsafe.model.kube.workloads import RESTARTED_AT
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.canaries import replicas, workloads
+from raftsafe.node.kube.census import Census, reading_of
 
 pytestmark = pytest.mark.slow
 

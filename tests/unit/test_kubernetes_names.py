@@ -12,18 +12,19 @@ import yaml
 from hypothesis import example, given, settings
 from kubernetes.utils import parse_quantity as reference_quantity
 
-from node.kube import census
-from node.model import basic, kube_paths
-from node.model._lenient import convert
-from node.model._workload import Metadata
-from node.store.canary import FirstPod
-from sidecar.settings.environment import load
-from sidecar.wire import names
-from statefulset.cli.arguments import is_workload
-from statefulset.controller import event_schedule
-from statefulset.controller.safesecrets import canary_events
-from statefulset.controller.trouble import Trouble
-from statefulset.injector.annotations import parse_quantity
+from raftsafe.cli.arguments import is_workload
+from raftsafe.control.controller import event_schedule
+from raftsafe.control.controller.safesecrets import canary_events
+from raftsafe.control.controller.trouble import Trouble
+from raftsafe.control.injector.annotations import parse_quantity
+from raftsafe.model import basic
+from raftsafe.model.kube import kube_paths
+from raftsafe.model.kube.lenient import convert
+from raftsafe.model.kube.workload import Metadata
+from raftsafe.node.kube import census
+from raftsafe.node.store.canary import FirstPod
+from raftsafe.sidecar.settings.environment import load
+from raftsafe.sidecar.wire import names
 
 from ..fakes.kube_names import keys, labels, quantities, subdomains
 

@@ -7,16 +7,16 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from node.clock import SystemClock
-from node.kube import _health
-from node.kube.census import Census
-from node.model._pod import decode
-from node.rotations import pod_status
-from statefulset.advice import unrequested
-from statefulset.doctor.moves import charges
-from statefulset.kube import pod_health
-from statefulset.rollouts import census
-from statefulset.rollouts.cut_off import RunningPod
+from raftsafe.cli.doctor.moves import charges
+from raftsafe.client.advice import unrequested
+from raftsafe.client.rollouts import census
+from raftsafe.client.rollouts.cut_off import RunningPod
+from raftsafe.kube import pod_health
+from raftsafe.model.kube.pod import decode
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.kube import health as observed_health
+from raftsafe.node.kube.census import Census
+from raftsafe.node.rotations import pod_status
 
 LABELS = {"web-abc": {"pod-template-hash": "abc"}, "shop-abc": {"rollouts-pod-template-hash": "abc"}}
 
@@ -141,8 +141,8 @@ def test_only_a_canary_counts_a_lack_of_memory_as_a_crash(reason, is_reported):
 
 def test_the_released_tuple_has_the_same_health():
     pod = decode(running_pod())
-    status, health = pod_status.parse(running_pod()), _health.of(pod, _health.probe_times(pod))
-    assert _health.Health(*status, is_sidecar_down=True, passes_own_probes=True) == health
+    status, health = pod_status.parse(running_pod()), observed_health.of(pod, observed_health.probe_times(pod))
+    assert observed_health.Health(*status, is_sidecar_down=True, passes_own_probes=True) == health
     assert (status.is_sidecar_down, status.is_up, status.is_disrupted) == (True, True, False)
     assert [status.is_stable(health.looping_until_ms + more) for more in (-1, 0)] == [False, True]
     assert not pod_status.PodStatus().is_sidecar_down

@@ -17,26 +17,27 @@ from hypothesis import strategies as st
 from kubernetes.client.rest import RESTResponse
 from urllib3 import HTTPResponse
 
-from node.kube.census import Census, reading_of
-from node.model import pods, shell
-from node.model.answers import Secret, Sidecar
-from sidecar.settings.notify_rule import RESTART_DUE
-from statefulset.advice import unrequested
-from statefulset.client.errors import ClientError
-from statefulset.controller import trouble
-from statefulset.controller.pod_events.events import PodEvents
-from statefulset.controller.restarting.restarts import Restarts
-from statefulset.controller.store import Sidecars
-from statefulset.doctor import findings
-from statefulset.doctor.gathering import pods as gather_pods
-from statefulset.kube import pod_health
-from statefulset.kube.api import Api
-from statefulset.rollouts import crashes
-from statefulset.rollouts.cut_off import RunningPod
+from raftsafe.cli.doctor import findings
+from raftsafe.cli.doctor.gathering import pods as gather_pods
+from raftsafe.client.advice import unrequested
+from raftsafe.client.errors import ClientError
+from raftsafe.client.rollouts import crashes
+from raftsafe.client.rollouts.cut_off import RunningPod
+from raftsafe.control.controller import trouble
+from raftsafe.control.controller.pod_events.events import PodEvents
+from raftsafe.control.controller.restarting.restarts import Restarts
+from raftsafe.control.controller.store import Sidecars
+from raftsafe.kube import pod_health
+from raftsafe.kube.api import Api
+from raftsafe.model import shell
+from raftsafe.model.api.answers import Secret, Sidecar
+from raftsafe.model.kube import pods
+from raftsafe.node.kube.census import Census, reading_of
+from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 
 from ..fakes.answers import made
 from ..fakes.manual_clock import ManualClock
-from .statefulset.doctor import healthy
+from .cli.doctor import healthy
 
 pytestmark = pytest.mark.slow
 

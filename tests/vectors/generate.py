@@ -13,10 +13,10 @@ import signal
 from pathlib import Path
 from typing import Any
 
-from node.model.attributes import NONE, Attributes
-from node.store import commands
-from node.store.levels import NEWEST
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.model.attributes import NONE, Attributes
+from raftsafe.node.store import commands
+from raftsafe.node.store.levels import NEWEST
 
 from .recorders import CLUSTER, CommandRecorder, NodeRecorder, write_json
 

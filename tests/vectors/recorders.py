@@ -17,12 +17,12 @@ from typing import Any
 import httpx
 import msgpack
 
-from node.backup.header import RECOVERY_KEY
-from node.store import commands
-from node.store.command_bytes import encode
-from node.store.levels import NEWEST, RELEASES
-from node.store.store import Store
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
+from raftsafe.node.backup.header import RECOVERY_KEY
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.levels import NEWEST, RELEASES
+from raftsafe.node.store.store import Store
 
 from ..unit.node.stored import SESSION, Opened, digest, rows
 from ..waiting import poll, until

@@ -101,7 +101,7 @@ metadata:
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: raftsafe
 rules:
-  # SafeSecrets, and the permissions of the same names in the store (node/model/routes.py), which the nodes check with a
+  # SafeSecrets, and the permissions of the same names in the store (node/raftsafe/model/api/routes.py), which the nodes check with a
   # SubjectAccessReview. So that nobody can escalate through this role, writing a SafeSecret requires update, and
   # safesecrets/grant for its grants: see grants.yaml.
   - apiGroups: [raftsafe.io]

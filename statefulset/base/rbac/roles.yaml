@@ -1,5 +1,5 @@
 # Predefined roles for users and pipelines. Use a RoleBinding for the secrets of one namespace, or a ClusterRoleBinding
-# for all. The store checks these permissions with a SubjectAccessReview for each route: see node/model/routes.py. The
+# for all. The store checks these permissions with a SubjectAccessReview for each route: see node/raftsafe/model/api/routes.py. The
 # resource names exist only for these checks, which need no CRD.
 #
 # `patch` is for `kubectl apply` of an existing SafeSecret. The store has no such verb, and a patch still requires

@@ -30,7 +30,7 @@ spec:
             name: raftsafe-identity
             key: ca.crt
 ---
-# The permission that /metrics requires (node/model/routes.py).
+# The permission that /metrics requires (node/raftsafe/model/api/routes.py).
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

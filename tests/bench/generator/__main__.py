@@ -21,8 +21,8 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-from sidecar.link.schedule import Route
-from sidecar.settings.environment import Node
+from raftsafe.sidecar.link.schedule import Route
+from raftsafe.sidecar.settings.environment import Node
 
 from ..load.api import HOST
 from ..workers import control

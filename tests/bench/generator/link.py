@@ -8,7 +8,7 @@ import socket
 import ssl
 from typing import Final
 
-from sidecar.link.schedule import Route
+from raftsafe.sidecar.link.schedule import Route
 
 from .conversation import StreamEnded
 

@@ -13,10 +13,10 @@ import math
 import random
 from collections.abc import Callable, Sequence
 
-from sidecar.link import dialer
-from sidecar.link.health import Heartbeat
-from sidecar.link.schedule import FAILOVER_SPREAD_SECONDS, DialSchedule, Route, dial_order
-from sidecar.session import GREETING_TIMEOUT_SECONDS, STABLE_STREAM_SECONDS
+from raftsafe.sidecar.link import dialer
+from raftsafe.sidecar.link.health import Heartbeat
+from raftsafe.sidecar.link.schedule import FAILOVER_SPREAD_SECONDS, DialSchedule, Route, dial_order
+from raftsafe.sidecar.session import GREETING_TIMEOUT_SECONDS, STABLE_STREAM_SECONDS
 
 from .conversation import Conversation, StreamEnded, Totals
 from .link import Link

@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import msgpack
 
-from sidecar.session import AGENT
-from sidecar.wire import frames
-from sidecar.wire import messages as m
+from raftsafe.sidecar.session import AGENT
+from raftsafe.sidecar.wire import frames
+from raftsafe.sidecar.wire import messages as m
 
 from .conversation import StreamEnded, Totals
 

@@ -10,9 +10,9 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from node.model import routes
-from statefulset.dev import programs
-from statefulset.dev.processes import bound
+from raftsafe.dev import programs
+from raftsafe.dev.processes import bound
+from raftsafe.model.api import routes
 
 from ...waiting import poll, until
 from ..children import BenchError

@@ -9,8 +9,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from statefulset.dev.reviews import TOKENS
-from statefulset.injector.patch import TOKEN_SECONDS
+from raftsafe.control.injector.patch import TOKEN_SECONDS
+from raftsafe.dev.reviews import TOKENS
 
 from ...waiting import poll
 from ..generator.fleet import Fleet, State

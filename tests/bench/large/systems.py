@@ -15,11 +15,11 @@ from typing import Any, Final, Protocol
 
 import uvloop
 
-from statefulset import installation
-from statefulset.dev import programs, reviews
-from statefulset.dev.harness import DevCluster, Options
-from statefulset.dev.processes import Program
-from statefulset.injector.patch import TOKEN_SECONDS
+from raftsafe.control.injector.patch import TOKEN_SECONDS
+from raftsafe.dev import programs, reviews
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.dev.processes import Program
+from raftsafe.install import installation
 
 from ...process.upgrade import builds
 from ...waiting import until

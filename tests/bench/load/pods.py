@@ -9,9 +9,9 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from statefulset import installation
-from statefulset.dev import claims, programs
-from statefulset.dev.harness import TOKEN_LIFETIME_SECONDS, DevCluster
+from raftsafe.dev import claims, programs
+from raftsafe.dev.harness import TOKEN_LIFETIME_SECONDS, DevCluster
+from raftsafe.install import installation
 
 from ..children import Child, stop_all
 from .files import Place

@@ -30,7 +30,7 @@ import uvloop
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from statefulset.dev.processes import bound
+from raftsafe.dev.processes import bound
 
 from ...fakes.reserved_port import reserved_port
 from ...waiting import until

@@ -15,7 +15,7 @@ from typing import Any
 
 import trustme
 
-from statefulset.dev.processes import bound
+from raftsafe.dev.processes import bound
 
 from ...fakes.reserved_port import reserved_ports
 from ...waiting import until

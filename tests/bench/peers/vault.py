@@ -12,7 +12,7 @@ from typing import Any
 
 import httpx
 
-from statefulset.dev.processes import bound
+from raftsafe.dev.processes import bound
 
 from ... import waiting
 from ...fakes.reserved_port import reserved_ports

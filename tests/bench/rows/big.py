@@ -12,12 +12,12 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from node.crypto.identity import create_identity
-from node.store.records import Limits
-from statefulset import installation
-from statefulset.dev import ports as dev_ports
-from statefulset.dev import programs
-from statefulset.dev.issuer import Issuer
+from raftsafe.dev import ports as dev_ports
+from raftsafe.dev import programs
+from raftsafe.dev.issuer import Issuer
+from raftsafe.install import installation
+from raftsafe.node.crypto.identity import create_identity
+from raftsafe.node.store.records import Limits
 
 from ...waiting import poll, until
 from ..children import BenchError, Child, disk, stop_all

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster
 
 from ..children import BenchError
 from ..load import commands, pods

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import uvloop
 
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev.harness import DevCluster, Options
 
 from ...waiting import eventually
 from ..children import BenchError

@@ -6,7 +6,7 @@ import os
 import sys
 from collections.abc import Callable
 
-from statefulset.dev import programs
+from raftsafe.dev import programs
 
 from ..load import commands
 from ..load.commands import Spent

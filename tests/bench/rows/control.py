@@ -16,10 +16,10 @@ import urllib.request
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from statefulset import installation
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster
-from statefulset.dev.processes import bound
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster
+from raftsafe.dev.processes import bound
+from raftsafe.install import installation
 
 from ...process.integrations.control_plane import ControlPlane
 from ...waiting import until

@@ -16,8 +16,8 @@ from collections.abc import Callable, Iterable
 
 import uvloop
 
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster
 
 from ...checkout import ROOT
 from ..children import BenchError

@@ -15,9 +15,9 @@ from collections.abc import Callable, Sequence
 
 import uvloop
 
-from node.store.records import Limits
-from statefulset import installation
-from statefulset.dev.issuer import ADMIN
+from raftsafe.dev.issuer import ADMIN
+from raftsafe.install import installation
+from raftsafe.node.store.records import Limits
 
 from ..children import BenchError
 from ..idle_nodes import sizes

@@ -20,12 +20,12 @@ UNITS = {"B": 1e-6, "KB": 1e-3, "kB": 1e-3, "MB": 1.0, "GB": 1e3}
 
 def run(_: FootprintPlan, said: Callable[[str], None]) -> list[Line]:
     if shutil.which("buildah") is None:
-        raise LeftOut("buildah is not here; statefulset/images/build makes the images with it")
+        raise LeftOut("buildah is not here; statefulset/raftsafe/install/images/build makes the images with it")
     said("images: asking buildah")
     tag = tomllib.loads(PROJECT.read_text("utf-8"))["project"]["version"]
     found = {name: size(f"localhost/raftsafe/{name}:{tag}") for name in IMAGES}
     if missing := [name for name, has in found.items() if has is None]:
-        raise LeftOut(f"{', '.join(missing)} {tag} not built here; statefulset/images/build does it")
+        raise LeftOut(f"{', '.join(missing)} {tag} not built here; statefulset/raftsafe/install/images/build does it")
     return [
         Line("images", f"image {name} {tag}, unpacked", "MB", Sample.of([has]))
         for name, has in found.items()

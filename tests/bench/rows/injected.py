@@ -16,8 +16,8 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from statefulset.dev import programs
-from statefulset.installation import NAMESPACE
+from raftsafe.dev import programs
+from raftsafe.install.installation import NAMESPACE
 
 from ..plan import FootprintPlan
 from ..runner import LeftOut

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 
 import uvloop
 
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
 
 from ..load import outage
 from ..load.outage import Outage

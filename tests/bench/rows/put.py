@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Mapping
 
 import uvloop
 
-from node.crypto.identity import create_identity
+from raftsafe.node.crypto.identity import create_identity
 
 from ...fakes.reserved_port import reserved_ports
 from ..children import BenchError, Child, disk, stop_all

@@ -1,4 +1,4 @@
-"""Row `raft`: commits per second of node.raft alone, compared with the released library's fastest configuration.
+"""Row `raft`: commits per second of raftsafe.node.raft alone, compared with the released library's fastest configuration.
 
 Three processes each, callers inside the leader's. Ours: TLS 1.3, sealed log, fsync, request ids. Stock: plain TCP,
 memory only or its journal (which it never fsyncs), and no request ids. Every repetition starts new clusters.
@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterator, Mapping
 
-from node.crypto.identity import create_identity
+from raftsafe.node.crypto.identity import create_identity
 
 from ...fakes.reserved_port import reserved_ports
 from ...waiting import until
@@ -27,7 +27,7 @@ Rates = dict[int, list[float]]
 
 @contextlib.contextmanager
 def ours() -> Iterator[dict[str, Child]]:
-    """Three nodes of node.raft."""
+    """Three nodes of raftsafe.node.raft."""
     with disk() as folder:
         create_identity(folder / "identity", CLUSTER)
         peers = dict(zip(NAMES, reserved_ports(len(NAMES)), strict=True))

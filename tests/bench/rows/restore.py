@@ -19,9 +19,9 @@ from typing import Any
 
 import uvloop
 
-from node.model.basic import MAX_BATCH
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster
+from raftsafe.model.basic import MAX_BATCH
 
 from ...process.upgrade import builds
 from ..children import BenchError

@@ -13,8 +13,8 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-import sidecar
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe import sidecar
+from raftsafe.dev.harness import DevCluster, Options
 
 SIDECARS = 10
 SECRETS = 5

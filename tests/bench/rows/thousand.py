@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 import uvloop
 
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
 
 from ...fakes.sidecars import start_sidecars
 from ..load import files, pods

@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster, Options
 
 from ...process.upgrade import builds
 from ..children import BenchError

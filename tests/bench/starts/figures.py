@@ -8,7 +8,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Final
 
-from statefulset.injector.pods import SIDECAR
+from raftsafe.control.injector.pods import SIDECAR
 
 from ...e2e.twins.scene import Document, Scene
 from ...lab.host import run, until

@@ -16,9 +16,9 @@ from typing import Any, Final
 
 import uvloop
 
-from sidecar import client, file_writer
-from sidecar.settings import environment
-from sidecar.wire.protocol import State
+from raftsafe.sidecar import client, file_writer
+from raftsafe.sidecar.settings import environment
+from raftsafe.sidecar.wire.protocol import State
 
 from . import control
 

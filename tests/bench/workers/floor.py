@@ -13,7 +13,7 @@ import uvloop
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from node.crypto import certs
+from raftsafe.node.crypto import certs
 
 from . import control
 
@@ -41,7 +41,7 @@ async def main() -> None:
     options: dict[str, Any] = json.loads(sys.argv[1])
     runner = await serve(put, Path(options["identity"]), options["port"])
     gc.collect()
-    gc.freeze()  # as node.app does
+    gc.freeze()  # as raftsafe.node.app does
 
     async def handle(asked: dict[str, Any]) -> dict[str, Any]:
         await asyncio.sleep(0)

@@ -16,16 +16,16 @@ from typing import Any
 
 import uvloop
 
-from node import app as node_app
-from node import settings
-from node.__main__ import harden, set_up_logging
-from node.app import App
-from node.clock import SystemClock
-from node.store import commands
-from node.store.command_bytes import encode
-from node.store.commands import RID_SIZE
-from node.store.records import Limits
-from node.store.store import Store
+from raftsafe.node import app as node_app
+from raftsafe.node import settings
+from raftsafe.node.__main__ import harden, set_up_logging
+from raftsafe.node.app import App
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.commands import RID_SIZE
+from raftsafe.node.store.records import Limits
+from raftsafe.node.store.store import Store
 
 from ...waiting import eventually
 from . import control

@@ -1,4 +1,4 @@
-"""One node of node.raft alone: real TLS, a real sealed and fsynced WAL, and a state machine that only counts.
+"""One node of raftsafe.node.raft alone: real TLS, a real sealed and fsynced WAL, and a state machine that only counts.
 
 Started by rows/raft.py. Callers run in this process, which leads when it is asked to run them.
 """
@@ -19,16 +19,16 @@ from typing import Any
 
 import uvloop
 
-from node.clock import SystemClock
-from node.cluster_clock import ClusterClock
-from node.crypto import certs
-from node.crypto.envelope import FileKeys
-from node.crypto.rootkey import RootKey
-from node.raft import codec
-from node.raft.interfaces import StateMachine
-from node.raft.node import RaftNode
-from node.settings import Address, Settings
-from node.store.records import Limits
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.base.cluster_clock import ClusterClock
+from raftsafe.node.crypto import certs
+from raftsafe.node.crypto.envelope import FileKeys
+from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.raft import codec
+from raftsafe.node.raft.interfaces import StateMachine
+from raftsafe.node.raft.node import RaftNode
+from raftsafe.node.settings import Address, Settings
+from raftsafe.node.store.records import Limits
 
 from . import control
 
@@ -116,7 +116,7 @@ async def main() -> None:
     node = make(json.loads(sys.argv[1]), Machine())
     await node.start()
     gc.collect()
-    gc.freeze()  # as node.app does
+    gc.freeze()  # as raftsafe.node.app does
 
     async def handle(asked: dict[str, Any]) -> dict[str, Any]:
         if node.failed.done():

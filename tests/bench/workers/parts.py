@@ -20,13 +20,13 @@ import msgpack
 import uvloop
 from aiohttp import web
 
-from node.clock import SystemClock
-from node.crypto.primitives import KEY_BYTES, NONCE_BYTES, Aead
-from node.raft.node import RaftNode
-from node.store import commands
-from node.store.command_bytes import encode
-from node.store.commands import RID_SIZE
-from node.store.store import Store
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.crypto.primitives import KEY_BYTES, NONCE_BYTES, Aead
+from raftsafe.node.raft.node import RaftNode
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.commands import RID_SIZE
+from raftsafe.node.store.store import Store
 
 from . import control, floor, ours
 
@@ -81,7 +81,7 @@ async def main() -> None:
     await node.start()
     runner = await floor.serve(getattr(Door(node), part), Path(options["identity"]), options["port"])
     gc.collect()
-    gc.freeze()  # as node.app does
+    gc.freeze()  # as raftsafe.node.app does
 
     async def handle(asked: dict[str, Any]) -> dict[str, Any]:
         await asyncio.sleep(0)

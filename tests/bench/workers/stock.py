@@ -1,4 +1,4 @@
-"""One node of the released pysyncobj, unmodified: nothing of node.raft is imported in this process.
+"""One node of the released pysyncobj, unmodified: nothing of raftsafe.node.raft is imported in this process.
 
 Started by peers/stock.py. The library ticks in its own thread, as it does by default (twice as fast here as ticking by
 hand), and the callers ask again from the callbacks that it calls there.

@@ -3,8 +3,8 @@
 import signal
 import sys
 
-from node.__main__ import main
-from node.delivery.trail import Trail
+from raftsafe.node.__main__ import main
+from raftsafe.node.delivery.trail import Trail
 
 logged = Trail.sent
 signal.signal(signal.SIGUSR1, lambda *_: setattr(Trail, "sent", logged))

@@ -25,7 +25,7 @@ def mark_first_call(owner, method, step):
 def on_audit_event(event, arguments):
     # The sidecar imports uvloop last, so its session is loaded by then.
     if event == "import" and arguments[0] == "uvloop":
-        session = sys.modules["sidecar.session"].Session
+        session = sys.modules["raftsafe.sidecar.session"].Session
         mark_first_call(session, "start", "imports")
         mark_first_call(session, "on_connected", "handshake")
         mark_first_call(session, "on_message", "review")
@@ -35,6 +35,6 @@ def on_audit_event(event, arguments):
 if __name__ == "__main__":
     mark("interpreter")
     sys.addaudithook(on_audit_event)
-    from sidecar.__main__ import main
+    from raftsafe.sidecar.__main__ import main
 
     main()

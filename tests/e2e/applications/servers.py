@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from statefulset import VERSION
+from raftsafe.version import VERSION
 
 from ...lab.host import CACHE
 from .workloads import IMAGE, Document

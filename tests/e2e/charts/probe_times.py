@@ -9,11 +9,11 @@ import time
 from dataclasses import dataclass
 from typing import Any, Final
 
-from node.canaries.health import STATUS_DELAY_SECONDS
-from node.kube import _health
-from node.model._pod import decode
-from statefulset import VERSION
-from statefulset.manifests import NODE_IMAGE
+from raftsafe.install.manifests import NODE_IMAGE
+from raftsafe.model.kube.pod import decode
+from raftsafe.node.canaries.health import STATUS_DELAY_SECONDS
+from raftsafe.node.kube import health
+from raftsafe.version import VERSION
 
 from ..applications.load import say
 from .manifests import Document, named
@@ -88,8 +88,8 @@ def probe_times(namespace: Namespace) -> None:
         began = time.monotonic()
         for listed in namespace.get("pods")["items"]:
             decoded = decode(listed)
-            probes = _health.probe_times(decoded)
-            name, status = listed["metadata"]["name"], _health.of(decoded, probes)
+            probes = health.probe_times(decoded)
+            name, status = listed["metadata"]["name"], health.of(decoded, probes)
             is_healthy = status is not None and status.ready and not status.crashes
             if status is not None and is_healthy and name not in measured:
                 derived = probes.seconds_from(status.ready_changed_ms) + STATUS_DELAY_SECONDS

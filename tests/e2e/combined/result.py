@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from statefulset.chaos.history import Ack
+from raftsafe.dev.chaos.history import Ack
 
 from ..healing.record import Failure, Record, markdown
 from .plan import Pair

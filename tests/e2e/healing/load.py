@@ -12,7 +12,7 @@ from typing import Final
 
 import yaml
 
-from statefulset.chaos.history import Ack, final_version_errors, version_errors
+from raftsafe.dev.chaos.history import Ack, final_version_errors, version_errors
 
 from ...lab.host import ROOT, LabError, until
 from .record import Failure, Record

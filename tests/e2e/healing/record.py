@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from statefulset.chaos.history import Ack
+from raftsafe.dev.chaos.history import Ack
 
 HEAD: Final = (
     "fault", "of the", "writes", "failed", "slowest write s", "worst lag s", "doctor names it s",

@@ -16,7 +16,7 @@ from ...lab.volume import Volume
 
 NAMESPACE: Final = "raftsafe"
 NODES: Final = ("safe-0", "safe-1", "safe-2")
-SAFE: Final = (sys.executable, "-m", "statefulset.cli")
+SAFE: Final = (sys.executable, "-m", "raftsafe.cli")
 
 
 class Store:

@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from statefulset.release.output import Output
+from raftsafe.install.release.output import Output
 
 from ...lab import host
 from ...lab.lab import Lab

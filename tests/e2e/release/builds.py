@@ -10,12 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 
-from statefulset.release.output import IMAGE_LIST, Output
+from raftsafe.install.release.output import IMAGE_LIST, Output
 
 from ...lab import images
 from ...lab.host import ROOT, LabError, run
 
-SCRIPT: Final = ("env", "-C", ROOT, sys.executable, "-m", "statefulset.release")
+SCRIPT: Final = ("env", "-C", ROOT, sys.executable, "-m", "raftsafe.install.release")
 STAGGER_SECONDS: Final = 5
 """The builds overlap, so that they get the same Debian packages, but their clocks must differ."""
 

@@ -11,14 +11,14 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from statefulset import VERSION
-from statefulset.release.output import IMAGE_LIST, IMAGE_NAMES, Output
+from raftsafe.install.release.output import IMAGE_LIST, IMAGE_NAMES, Output
+from raftsafe.version import VERSION
 
 from ...lab.host import ROOT, LabError, run, until
 from .manual import block
 from .site import Site
 
-SAFE: Final = (sys.executable, "-m", "statefulset.cli")
+SAFE: Final = (sys.executable, "-m", "raftsafe.cli")
 RELEASES: Final = "docs/install.md"
 BLOCKS_TIMEOUT: Final = "20m"
 """The manual's `kubectl rollout status` has no timeout of its own."""
@@ -104,7 +104,9 @@ def audit(site: Site, directory: Path, output: Output) -> None:
 
 def sboms(site: Site, directory: Path, output: Output) -> None:
     """Each image's SBOM lists the pinned Python, which dpkg does not know, and Debian's OpenSSL."""
-    (pinned,) = set(re.findall(r"/python-([\d.]+)-", (ROOT / "statefulset/images/python.sha256").read_text()))
+    (pinned,) = set(
+        re.findall(r"/python-([\d.]+)-", (ROOT / "statefulset/raftsafe/install/images/python.sha256").read_text())
+    )
     for name in IMAGE_NAMES:
         packages = json.loads((output.builds()[0] / f"{name}.spdx.json").read_text())["packages"]
         versions = {package["name"]: package.get("versionInfo") for package in packages}

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from statefulset.release.output import Output
+from raftsafe.install.release.output import Output
 
 from ...lab import control_plane, host, images
 from ...lab.host import run, until

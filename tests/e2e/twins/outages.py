@@ -8,7 +8,7 @@ from typing import Final
 
 import yaml
 
-from statefulset.installation import DELIVERY_PORT
+from raftsafe.install.installation import DELIVERY_PORT
 
 from ...lab import control_plane
 from ...lab.host import ROOT, LabError

@@ -6,7 +6,7 @@ python -m tests.lab.kms.hurried (SCRIPT | -m MODULE) [ARGUMENT]...
 import runpy
 import sys
 
-from node.keys import identity_keeper, kms_monitor
+from raftsafe.node.keys import identity_keeper, kms_monitor
 
 identity_keeper.RECONCILE_INTERVAL_SECONDS, kms_monitor.CHECK_INTERVAL_SECONDS = (0.3, 0.5), 1.0
 del sys.argv[0]

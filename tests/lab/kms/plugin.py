@@ -19,7 +19,7 @@ from grpclib.const import Cardinality, Handler, Status
 from grpclib.exceptions import GRPCError
 from grpclib.server import Server
 
-from node.keys.kms_grpc import MESSAGES
+from raftsafe.node.keys.kms_grpc import MESSAGES
 
 CONTEXT = "context.transit.example.com"
 """An annotation without which Decrypt fails."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterable, Mapping
 
-from node.crypto import rings
+from raftsafe.node.crypto import rings
 
 
 def keys_in(places: Iterable[bytes], identity: Mapping[str, bytes]) -> set[str]:

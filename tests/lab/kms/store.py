@@ -9,13 +9,13 @@ import json
 import sys
 from pathlib import Path
 
-from node.keys.identity_secret import NAME, files_of
-from statefulset import manifests
-from statefulset.dev import reviews
-from statefulset.dev.harness import DevCluster
-from statefulset.dev.issuer import KEYS_PATH, NODE_TOKEN
-from statefulset.dev.programs import CLUSTER
-from statefulset.identity import start
+from raftsafe.control.identity import start
+from raftsafe.dev import reviews
+from raftsafe.dev.harness import DevCluster
+from raftsafe.dev.issuer import KEYS_PATH, NODE_TOKEN
+from raftsafe.dev.programs import CLUSTER
+from raftsafe.install import manifests
+from raftsafe.node.keys.identity_secret import NAME, files_of
 
 from ...checkout import IMPORT_FROM_ROOT
 from ...fakes.apiserver import ApiServer

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from statefulset.dev.processes import bound
+from raftsafe.dev.processes import bound
 
 from ...fakes.reserved_port import reserved_port
 from .. import host

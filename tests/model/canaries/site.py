@@ -10,16 +10,16 @@ import time
 from types import SimpleNamespace
 from unittest import mock
 
-from node.api import views
-from node.canaries.consumers import ConsumerFinder
-from node.delivery import policy
-from node.delivery.first_set import MAX_ADMISSION_SECONDS
-from node.delivery.rollout import standing_of
-from node.model.workloads import RESTARTED_AT
-from statefulset.cli.advice import canary_notes
-from statefulset.client.merge import Rollout
-from statefulset.controller.restarting import canary as restart_canary
-from statefulset.rollouts import _first_step
+from raftsafe.cli.advice import canary_notes
+from raftsafe.client.merge import Rollout
+from raftsafe.client.rollouts import first_step
+from raftsafe.control.controller.restarting import canary as restart_canary
+from raftsafe.model.kube.workloads import RESTARTED_AT
+from raftsafe.node.api import views
+from raftsafe.node.canaries.consumers import ConsumerFinder
+from raftsafe.node.delivery import policy
+from raftsafe.node.delivery.first_set import MAX_ADMISSION_SECONDS
+from raftsafe.node.delivery.rollout import standing_of
 
 from ...unit.node.canaries.cluster import Cluster, timestamp
 from ...unit.node.canaries.world import NAME, NODES
@@ -356,7 +356,7 @@ class Site(Cluster):
         with (
             mock.patch.object(canary_notes.rollouts, "ask", lambda _, name: self.rollout(name)),
             mock.patch.object(canary_notes.output, "note", lines.append),
-            mock.patch.object(_first_step, "time", WaitingTime(meanwhile)),
+            mock.patch.object(first_step, "time", WaitingTime(meanwhile)),
         ):
             canary_notes.note_put(client, name, consumers=consumers)
         return "\n".join(lines)

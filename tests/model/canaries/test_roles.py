@@ -6,8 +6,8 @@ import itertools
 
 import pytest
 
-from node.store import commands
-from statefulset.rollouts import evidence
+from raftsafe.client.rollouts import evidence
+from raftsafe.node.store import commands
 
 from .site import NAME, NEW, OTHER, App, Site
 

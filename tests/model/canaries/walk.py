@@ -6,10 +6,10 @@ import random
 import re
 from collections import defaultdict
 
-from node.api import _always_canary
-from node.model import requests
-from node.model.attributes import Attributes
-from node.store import commands
+from raftsafe.model.api import requests
+from raftsafe.model.attributes import Attributes
+from raftsafe.node.api import always_canary
+from raftsafe.node.store import commands
 
 from .site import NAME, NEW, OTHER, App, Site, is_ready
 
@@ -121,7 +121,7 @@ class Walk:
         if is_marked:
             self.site.do(commands.PatchMeta, name=name, attributes=Attributes(always_canary=True))
         request = requests.Put(fields={"value": b"two"}, canary=not is_marked)
-        request = _always_canary.as_required(self.site.store.get(name), request)
+        request = always_canary.as_required(self.site.store.get(name), request)
         self.site.put(b"two", canary=request.canary, pause=pause, name=name)
         self.holding[name] = [app for app in self.site.apps if app.check and app.spec["replicas"]]
         self.said[name] = self.site.advice(name, self._take_step)

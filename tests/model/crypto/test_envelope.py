@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.crypto.envelope import FileKeys
-from node.crypto.rootkey import RootKey
-from node.errors import Fatal
+from raftsafe.model.errors import Fatal
+from raftsafe.node.crypto.envelope import FileKeys
+from raftsafe.node.crypto.rootkey import RootKey
 
 KEYS = FileKeys(RootKey(b"r" * 32), "c1")
 RECORDS = st.lists(st.tuples(st.binary(max_size=40), st.binary(max_size=8)), min_size=1, max_size=8)

@@ -10,10 +10,10 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, initialize, invariant, multiple, rule
 
-from node.crypto.keyring import Keyring
-from node.crypto.primitives import NotAuthentic
-from node.crypto.rootkey import RootKey
-from node.errors import Fatal, Retry
+from raftsafe.model.errors import Fatal, Retry
+from raftsafe.node.crypto.keyring import Keyring
+from raftsafe.node.crypto.primitives import NotAuthentic
+from raftsafe.node.crypto.rootkey import RootKey
 
 ROOT, STRANGER = RootKey(b"r" * 32), RootKey(b"s" * 32)
 NODES = st.integers(0, 2)

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import msgpack
 
-from node.delivery.greeter import HelloCheck
-from node.delivery.hub import Hub
-from node.store.records import Limits
-from sidecar.file_writer import FileWriter
-from sidecar.files import tree
-from sidecar.files.inventory import Inventory
-from sidecar.files.schedule import WriteSchedule
-from sidecar.receipts import Receipts
-from sidecar.session import AGENT
-from sidecar.settings import render_rules
-from sidecar.settings.environment import Settings
-from sidecar.wire import messages as m
+from raftsafe.node.delivery.greeter import HelloCheck
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.store.records import Limits
+from raftsafe.sidecar.file_writer import FileWriter
+from raftsafe.sidecar.files import tree
+from raftsafe.sidecar.files.inventory import Inventory
+from raftsafe.sidecar.files.schedule import WriteSchedule
+from raftsafe.sidecar.receipts import Receipts
+from raftsafe.sidecar.session import AGENT
+from raftsafe.sidecar.settings import render_rules
+from raftsafe.sidecar.settings.environment import Settings
+from raftsafe.sidecar.wire import messages as m
 
 from ...unit.node.delivery.world import World
 from ...unit.node.store.log import Log

@@ -7,11 +7,11 @@ import dataclasses
 import msgpack
 from msgspec.structs import replace
 
-from node.delivery.hub import Hub
-from node.delivery.subscriber import Subscription
-from node.store.canary import POD_NUMBERS, Canary, pod_number
-from sidecar.wire import messages as m
-from sidecar.wire.protocol import ClientProtocol
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.delivery.subscriber import Subscription
+from raftsafe.node.store.canary import POD_NUMBERS, Canary, pod_number
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.protocol import ClientProtocol
 
 from ...fakes import records
 

@@ -17,11 +17,11 @@ from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, rule
 from msgspec.structs import replace
 
-from node.delivery.hub import Hub
-from node.delivery.subscriber import Close, Send
-from node.model.attributes import Attributes
-from sidecar.wire import messages as m
-from sidecar.wire.protocol import ClientProtocol
+from raftsafe.model.attributes import Attributes
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.delivery.subscriber import Close, Send
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.protocol import ClientProtocol
 
 from .model import Sidecar, Store, naive_code, naive_due
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from node.store import commands as c
-from node.store.rotation import Rotation
-from sidecar.wire import names
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.rotation import Rotation
+from raftsafe.sidecar.wire import names
 
 from .histories import GRANTS, HISTORY, KEY, OBSTACLES, PODS, History
 

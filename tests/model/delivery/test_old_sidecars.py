@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.store import commands as c
-from sidecar.files.inventory import Inventory
+from raftsafe.node.store import commands as c
+from raftsafe.sidecar.files.inventory import Inventory
 
 from .histories import HISTORY, KEY, OBSTACLES, PODS, History
 

@@ -13,14 +13,14 @@ import random
 import msgpack
 import pytest
 
-from node.delivery import rollout, volume_planner
-from node.delivery.hub import Hub
-from node.delivery.subscriber import Send, Subscription
-from sidecar.files.inventory import Inventory, SavedState
-from sidecar.files.schedule import WriteSchedule
-from sidecar.wire import messages as m
-from sidecar.wire import names
-from sidecar.wire.frames import FrameReader
+from raftsafe.node.delivery import rollout, volume_planner
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.delivery.subscriber import Send, Subscription
+from raftsafe.sidecar.files.inventory import Inventory, SavedState
+from raftsafe.sidecar.files.schedule import WriteSchedule
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire import names
+from raftsafe.sidecar.wire.frames import FrameReader
 
 from ...fakes.records import ClearOpener, DictSource
 

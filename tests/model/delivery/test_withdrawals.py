@@ -11,9 +11,9 @@ import random
 
 import pytest
 
-from node.store import commands as c
-from sidecar.files import tree
-from sidecar.settings import render_rules
+from raftsafe.node.store import commands as c
+from raftsafe.sidecar.files import tree
+from raftsafe.sidecar.settings import render_rules
 
 from .histories import GRANTS, HISTORY, KEY, OBSTACLES, PODS, History
 

@@ -7,19 +7,19 @@ from typing import NamedTuple
 
 from msgspec import to_builtins
 
-from node.canaries.driver import audited_command
-from node.canaries.progress import Admission
-from node.canaries.startup import WorkloadStep
-from node.committer import AuditEvent
-from node.errors import Rejected, Retry
-from node.generated.steps import next_step
-from node.model import requests, routes
-from node.rotations import applier
-from node.store import commands
-from node.store.canary import OVER, FirstPod
-from node.store.rules import Action, Phase, state_of
-from statefulset.cli.commands.versions import _default_rollback_version
-from statefulset.client.errors import ClientError
+from raftsafe.cli.commands.versions import _default_rollback_version
+from raftsafe.client.errors import ClientError
+from raftsafe.model.api import requests, routes
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.node.canaries.driver import audited_command
+from raftsafe.node.canaries.progress import Admission
+from raftsafe.node.canaries.startup import WorkloadStep
+from raftsafe.node.rotations import applier
+from raftsafe.node.store import commands
+from raftsafe.node.store.canary import OVER, FirstPod
+from raftsafe.node.store.rules import Action, Phase, state_of
+from raftsafe.node.writes.committer import AuditEvent
+from raftsafe.node.writes.generated.steps import next_step
 
 from .intent import ALWAYS, Expected, Intent
 from .world import APPLICATION, APPLIER, DAY_MS, FIRST_POD, GRANT, HOUR_MS, NAME, World

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import NamedTuple
 
-from node.delivery import policy
-from node.store.rules import Action, Fate, Phase, state_of
+from raftsafe.node.delivery import policy
+from raftsafe.node.store.rules import Action, Fate, Phase, state_of
 
 from .commands import TRUNCATED, Done
 from .intent import Expected, Intent

@@ -6,7 +6,7 @@ import dataclasses
 import functools
 from collections import Counter
 
-from node.store.rules import Action, Phase, state_of
+from raftsafe.node.store.rules import Action, Phase, state_of
 
 from . import commands
 from .commands import COMMANDS, FAR_MS, OVERLAP, REFUSALS, SCHEDULE, TRIED

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from node.model.attributes import Attributes
-from node.store import _canary_requirement, canary_transitions
-from node.store.canary import Canary
-from node.store.rules import TABLE, Action, Fate, Phase, Row
+from raftsafe.model.attributes import Attributes
+from raftsafe.node.store import canary_requirement, canary_transitions
+from raftsafe.node.store.canary import Canary
+from raftsafe.node.store.rules import TABLE, Action, Fate, Phase, Row
 
 from .search import BACKUP, CONFIRM, MARK, STATES, STEP, WAVE, Findings, search
 
@@ -120,5 +120,5 @@ async def test_search_reports_a_rotation_that_skips_a_required_canary(monkeypatc
 
 
 async def test_search_reports_an_undo_that_would_remove_always_canary(monkeypatch):
-    monkeypatch.setattr(_canary_requirement, "in_every_version", lambda record: record)
+    monkeypatch.setattr(canary_requirement, "in_every_version", lambda record: record)
     assert list((await search("idle", depth=1)).shortest) == ["always_canary changes unasked"]

@@ -13,19 +13,19 @@ from typing import NamedTuple
 import msgspec
 from multidict import CIMultiDict
 
-from node.api import apply, backup, context, restore, rotate, secrets, values
-from node.api.admin_api import AdminApi, Call
-from node.api.audit import AdminAudit
-from node.api.limits import RequestLimits
-from node.audit.audit_log import NodeAudit
-from node.backup import header
-from node.committer import AuditEvent, Committer
-from node.delivery import policy
-from node.errors import Rejected
-from node.kube.reviews import User
-from node.model import requests, routes
-from node.store import commands
-from node.store.store import Store
+from raftsafe.model.api import requests, routes
+from raftsafe.model.errors import Rejected
+from raftsafe.node.api import apply, backup, context, restore, rotate, secrets, values
+from raftsafe.node.api.admin_api import AdminApi, Call
+from raftsafe.node.api.audit import AdminAudit
+from raftsafe.node.api.limits import RequestLimits
+from raftsafe.node.audit.audit_log import NodeAudit
+from raftsafe.node.backup import header
+from raftsafe.node.delivery import policy
+from raftsafe.node.kube.reviews import User
+from raftsafe.node.store import commands
+from raftsafe.node.store.store import Store
+from raftsafe.node.writes.committer import AuditEvent, Committer
 
 from ...unit.node.api.rig import ADMIN, Node
 
@@ -69,7 +69,7 @@ class View(NamedTuple):
     settled: Version | None
     trial: Version | None
     files: dict[str, dict[str, bytes] | None]
-    """The fields that each pod has, by the decisions of node/delivery/policy.py."""
+    """The fields that each pod has, by the decisions of node/raftsafe/node/delivery/policy.py."""
     now_ms: int
     applier_files: dict[str, bytes] | None = None
     released: frozenset[bytes] = frozenset()

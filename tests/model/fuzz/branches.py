@@ -8,8 +8,7 @@ from pathlib import Path
 from types import CodeType
 from typing import Final
 
-import node
-import sidecar
+from raftsafe import node, sidecar
 
 PRODUCT: Final = tuple(f"{Path(folder)}/" for package in (node, sidecar) for folder in package.__path__)
 TOOL_ID: Final = 4

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgpack
 
-from sidecar.wire.frames import HEADER
+from raftsafe.sidecar.wire.frames import HEADER
 
 from .seeds import CONTROL
 

@@ -14,14 +14,14 @@ from typing import Any, Final
 
 import msgpack
 
-from node.clock import Clock
-from node.delivery.connection import Connection, Limits
-from node.delivery.hub import Hub
-from node.delivery.server import DeliveryServer
-from node.errors import Rejected, Retry
-from node.tokens.verify import Workload
-from sidecar.wire import messages as m
-from sidecar.wire.frames import FrameReader
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.node.base.clock import Clock
+from raftsafe.node.delivery.connection import Connection, Limits
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.delivery.server import DeliveryServer
+from raftsafe.node.tokens.verify import Workload
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import FrameReader
 
 from ...fakes.records import ClearOpener, DictSource
 

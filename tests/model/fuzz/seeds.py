@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from sidecar.wire import messages as m
-from sidecar.wire.protocol import VERSIONS
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.protocol import VERSIONS
 
 CONTROL: Final = 8
 

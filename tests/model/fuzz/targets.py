@@ -11,14 +11,14 @@ import random
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from sidecar.actions import Close, ReadToken, Send
-from sidecar.files.inventory import FilesUpdate, SavedState
-from sidecar.link.schedule import Dial, Route, dial_order
-from sidecar.session import Session
-from sidecar.settings.environment import Node, Settings
-from sidecar.wire import messages as m
-from sidecar.wire.frames import FrameReader, ProtocolError, decode
-from sidecar.wire.protocol import ClientProtocol, ServerProtocol, negotiate
+from raftsafe.sidecar.actions import Close, ReadToken, Send
+from raftsafe.sidecar.files.inventory import FilesUpdate, SavedState
+from raftsafe.sidecar.link.schedule import Dial, Route, dial_order
+from raftsafe.sidecar.session import Session
+from raftsafe.sidecar.settings.environment import Node, Settings
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import FrameReader, ProtocolError, decode
+from raftsafe.sidecar.wire.protocol import ClientProtocol, ServerProtocol, negotiate
 
 from .node_end import NodeEnd
 from .seeds import CONTROL, FROM_CLIENT, FROM_NODE, corpus, hello

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from sidecar.wire import frames, names
+from raftsafe.sidecar.wire import frames, names
 
 from . import guided, mutate, targets
 from .targets import TARGETS

@@ -14,7 +14,7 @@ import re
 
 import jsonpatch
 
-from statefulset.injector.admission import review
+from raftsafe.control.injector.admission import review
 
 from .cases import TEMPLATE
 

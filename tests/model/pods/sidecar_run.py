@@ -10,11 +10,11 @@ from unittest import mock
 
 import msgpack
 
-from sidecar.file_writer import FileWriter
-from sidecar.files.inventory import Inventory
-from sidecar.render.template import render_all
-from sidecar.settings.environment import SettingsError, load
-from sidecar.wire import messages as m
+from raftsafe.sidecar.file_writer import FileWriter
+from raftsafe.sidecar.files.inventory import Inventory
+from raftsafe.sidecar.render.template import render_all
+from raftsafe.sidecar.settings.environment import SettingsError, load
+from raftsafe.sidecar.wire import messages as m
 
 from .cases import GRANTED
 from .kubelet import CannotStart, readable
@@ -52,7 +52,10 @@ def run(container):
         for rule in settings.render
     )
     local = dataclasses.replace(settings, target=str(target), render=rules, notify=None, verify=None, file_group=None)
-    with mock.patch("sidecar.child_process.run", in_this_process), mock.patch("sidecar.file_writer.log"):
+    with (
+        mock.patch("raftsafe.sidecar.child_process.run", in_this_process),
+        mock.patch("raftsafe.sidecar.file_writer.log"),
+    ):
         asyncio.run(first_set(local))
 
 

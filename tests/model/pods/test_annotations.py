@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from statefulset.injector.patch import InjectorSettings
+from raftsafe.control.injector.patch import InjectorSettings
 
 from . import kubelet, sidecar_run
 from .cases import case

@@ -1,4 +1,4 @@
-"""Real AES-GCM file keys that do not use node.crypto, which node.raft does not import either."""
+"""Real AES-GCM file keys that do not use raftsafe.node.crypto, which raftsafe.node.raft does not import either."""
 
 from __future__ import annotations
 

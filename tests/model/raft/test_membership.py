@@ -12,8 +12,8 @@ import itertools
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from node.raft.membership import Config, check_change, name_of
-from node.raft.membership_manager import next_step
+from raftsafe.node.raft.membership import Config, check_change, name_of
+from raftsafe.node.raft.membership_manager import next_step
 
 ORDINALS = st.integers(0, 4)
 

@@ -12,11 +12,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.errors import Fatal
-from node.raft import end_mark, wal_format
-from node.raft.files import Folder
-from node.raft.log import ADD, Log
-from node.raft.wal import Wal
+from raftsafe.model.errors import Fatal
+from raftsafe.node.raft import end_mark, wal_format
+from raftsafe.node.raft.files import Folder
+from raftsafe.node.raft.log import ADD, Log
+from raftsafe.node.raft.wal import Wal
 
 # What a follower may do to its log: (action, size).
 STEPS = st.lists(

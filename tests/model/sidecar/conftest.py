@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 from hypothesis import strategies as st
 
-from sidecar.wire import messages as m
-from sidecar.wire import reasons
-from sidecar.wire.codec import MAX_NUMBER
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire import reasons
+from raftsafe.sidecar.wire.codec import MAX_NUMBER
 
 label = st.from_regex(r"[a-z0-9]([a-z0-9-]{0,8}[a-z0-9])?", fullmatch=True)
 name = st.builds(lambda a, b: f"{a}/{b}", label, label)

@@ -12,7 +12,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from sidecar.actions import (
+from raftsafe.sidecar.actions import (
     Close,
     CloseCandidate,
     DialCandidate,
@@ -23,13 +23,13 @@ from sidecar.actions import (
     SwitchToCandidate,
     Wait,
 )
-from sidecar.files.inventory import FilesUpdate, SavedState
-from sidecar.link.schedule import Dial, Route
-from sidecar.session import Session
-from sidecar.settings.environment import Node, Settings
-from sidecar.wire import messages as m
-from sidecar.wire import reasons
-from sidecar.wire.protocol import ClientProtocol, ServerProtocol
+from raftsafe.sidecar.files.inventory import FilesUpdate, SavedState
+from raftsafe.sidecar.link.schedule import Dial, Route
+from raftsafe.sidecar.session import Session
+from raftsafe.sidecar.settings.environment import Node, Settings
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire import reasons
+from raftsafe.sidecar.wire.protocol import ClientProtocol, ServerProtocol
 
 NAMES = ["a/a", "a/b", "b/c"]
 NODES = tuple(Node(f"safe-{n}", 1) for n in range(3))

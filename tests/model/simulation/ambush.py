@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from node.raft.interfaces import NOOP
-from node.raft.state import READ
+from raftsafe.node.raft.interfaces import NOOP
+from raftsafe.node.raft.state import READ
 
 # More entries than a snapshot leaves in the log, and a lone leader's tail that is longer than what the others write.
 SOME, MANY = 30, 100

@@ -14,7 +14,7 @@ from unittest import mock
 
 from msgspec.structs import replace
 
-from node.raft import (
+from raftsafe.node.raft import (
     core,
     election,
     erasure,
@@ -27,9 +27,9 @@ from node.raft import (
     state,
     wal,
 )
-from node.raft.interfaces import Decision
-from node.store import snapshot
-from node.store.state import AnsweredRequests
+from raftsafe.node.raft.interfaces import Decision
+from raftsafe.node.store import snapshot
+from raftsafe.node.store.state import AnsweredRequests
 
 from . import breakages_of_repair, disk, pod
 

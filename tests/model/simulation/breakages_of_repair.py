@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 from unittest import mock
 
-from node.raft import end_mark, reclaim, scrub, wal_format, wal_reader
+from raftsafe.node.raft import end_mark, reclaim, scrub, wal_format, wal_reader
 
 from . import damage
 

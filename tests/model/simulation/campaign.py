@@ -6,9 +6,9 @@ import dataclasses
 from collections.abc import Callable
 from typing import Any
 
-from node.raft import replication, snapshot_transfer
-from node.raft.state import APPLIED
-from node.store.store import Store
+from raftsafe.node.raft import replication, snapshot_transfer
+from raftsafe.node.raft.state import APPLIED
+from raftsafe.node.store.store import Store
 
 from . import ambush, damage, space
 from .client import KEYS, Client

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from node.raft.state import APPLIED, READ
+from raftsafe.node.raft.state import APPLIED, READ
 
 from .history import Operation
 from .machine import get, put, version_of

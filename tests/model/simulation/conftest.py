@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.raft import replication, snapshot_transfer
+from raftsafe.node.raft import replication, snapshot_transfer
 
 
 @pytest.fixture(autouse=True)

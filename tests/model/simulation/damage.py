@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from node.errors import Damage
-from node.raft import end_mark, scrub, wal_reader
-from node.raft.files import SEGMENT_SUFFIX, SET_ASIDE_SUFFIX, set_aside
-from node.raft.state import READ
+from raftsafe.model.errors import Damage
+from raftsafe.node.raft import end_mark, scrub, wal_reader
+from raftsafe.node.raft.files import SEGMENT_SUFFIX, SET_ASIDE_SUFFIX, set_aside
+from raftsafe.node.raft.state import READ
 
 from .disk import PlainKeys
 
@@ -24,7 +24,7 @@ def count(world: Any, what: str) -> None:
 
 # -- the pod ---------------------------------------------------------------------------------------------------------
 def reread(node: Any) -> None:
-    """A whole pass of the background check, as node/raft/upkeep.py has it. It misses nothing that a start would find."""
+    """A whole pass of the background check, as node/raftsafe/node/raft/upkeep.py has it. It misses nothing that a start would find."""
     wal, files = node.wal, node.files
 
     def read(name: str, offset: int, size: int) -> bytes:
@@ -54,7 +54,7 @@ def delete_set_aside(node: Any, *, voting: bool = True) -> None:
 
 
 def rejoin(node: Any, damage: Damage) -> None:
-    """As node/raft/rejoin.py: ask a leader that has this member for a read index, again and again."""
+    """As node/raftsafe/node/raft/rejoin.py: ask a leader that has this member for a read index, again and again."""
     world, epoch = node.world, node.epoch
     assert node.damaged, f"{node.name} calls healthy files damaged: {damage.message}"
 

@@ -13,12 +13,12 @@ import zlib
 from collections.abc import Iterable
 from typing import Any
 
-from node.errors import Damage
-from node.raft import codec
-from node.raft.files import SEGMENT_SUFFIX
-from node.raft.interfaces import SnapshotMeta
-from node.raft.snapshot import BrokenSnapshot
-from node.raft.wal_format import SECTOR_BYTES
+from raftsafe.model.errors import Damage
+from raftsafe.node.raft import codec
+from raftsafe.node.raft.files import SEGMENT_SUFFIX
+from raftsafe.node.raft.interfaces import SnapshotMeta
+from raftsafe.node.raft.snapshot import BrokenSnapshot
+from raftsafe.node.raft.wal_format import SECTOR_BYTES
 
 
 class PlainCipher:
@@ -57,7 +57,7 @@ class Died(Exception):
 
 
 class MemoryFiles:
-    """node.raft.files.Files in memory. `honest_sync=False` is a deliberate breakage for the mutation check."""
+    """raftsafe.node.raft.files.Files in memory. `honest_sync=False` is a deliberate breakage for the mutation check."""
 
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng
@@ -214,7 +214,7 @@ class MemoryFiles:
 
 
 class MemorySnapshots:
-    """node.raft.interfaces.SnapshotFiles in memory. A file is durable once saved or finished."""
+    """raftsafe.node.raft.interfaces.SnapshotFiles in memory. A file is durable once saved or finished."""
 
     KEEP = 2
 

@@ -6,10 +6,10 @@ import hashlib
 
 import msgpack
 
-from node.store import commands
-from node.store.command_bytes import encode
-from node.store.commands import RID_SIZE
-from node.store.store import Store
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.commands import RID_SIZE
+from raftsafe.node.store.store import Store
 
 
 def _request_id(rid: bytes) -> bytes:

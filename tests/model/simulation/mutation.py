@@ -12,7 +12,7 @@ import os
 import sys
 import time
 
-from node.errors import Fatal
+from raftsafe.model.errors import Fatal
 
 from .breakages import ALL
 from .replacement import scenario

@@ -10,12 +10,12 @@ import random
 import msgpack
 from msgspec.structs import replace
 
-from node.generated import steps
-from node.model.attributes import NONE
-from node.model.levels import Level
-from node.store import commands
-from node.store.command_bytes import encode
-from node.store.records import Record
+from raftsafe.model.attributes import NONE
+from raftsafe.model.levels import Level
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.records import Record
+from raftsafe.node.writes.generated import steps
 
 from .world import World
 

@@ -7,17 +7,17 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from node.errors import Damage
-from node.raft import compaction, membership_manager, wal_format, wal_reader
-from node.raft.core import Core
-from node.raft.disk import FILE_CHECK_SECONDS, ThreadedSnapshotFiles
-from node.raft.files import SEGMENT_SUFFIX
-from node.raft.interfaces import Accepted, Timing
-from node.raft.membership import name_of
-from node.raft.membership_manager import MembershipManager
-from node.raft.snapshot import BrokenSnapshot
-from node.raft.state import Ready
-from node.raft.wal import FULL_DISK_PAUSE_SECONDS, Wal
+from raftsafe.model.errors import Damage
+from raftsafe.node.raft import compaction, membership_manager, wal_format, wal_reader
+from raftsafe.node.raft.core import Core
+from raftsafe.node.raft.disk import FILE_CHECK_SECONDS, ThreadedSnapshotFiles
+from raftsafe.node.raft.files import SEGMENT_SUFFIX
+from raftsafe.node.raft.interfaces import Accepted, Timing
+from raftsafe.node.raft.membership import name_of
+from raftsafe.node.raft.membership_manager import MembershipManager
+from raftsafe.node.raft.snapshot import BrokenSnapshot
+from raftsafe.node.raft.state import Ready
+from raftsafe.node.raft.wal import FULL_DISK_PAUSE_SECONDS, Wal
 
 from . import damage, space
 from .disk import Died, MemoryFiles, MemorySnapshots, PlainKeys
@@ -199,7 +199,7 @@ class SimNode:
         return self._manager.changed or self.clock.now() >= self.core.tick_due
 
     def refuses(self, member: str, *, new: bool, known: int) -> bool:
-        """As node/raft/peers.py does. A replaced member is not told so here: it keeps trying, as an older release does."""
+        """As node/raftsafe/node/raft/peers.py does. A replaced member is not told so here: it keeps trying, as an older release does."""
         assert self.core is not None
         replaced = membership_manager.replaced_by(self.core, member, new=new, peer_config_index=known)
         decision = self.core.membership.decide_peer(name_of(member), self.world.configured, known)

@@ -7,9 +7,9 @@ from typing import Any
 
 import msgpack
 
-from node.raft.state import APPLIED
-from node.store import commands
-from node.store.command_bytes import encode
+from raftsafe.node.raft.state import APPLIED
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
 
 from .machine import put_command
 from .pod import SimNode

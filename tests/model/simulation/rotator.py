@@ -7,13 +7,13 @@ from __future__ import annotations
 import itertools
 from typing import Any
 
-from node.delivery import policy
-from node.store import commands, levels
-from node.store.canary import POD_NUMBERS
-from node.store.command_bytes import encode
-from node.store.commands import RID_SIZE
-from node.store.records import Record
-from node.store.store import Store
+from raftsafe.node.delivery import policy
+from raftsafe.node.store import commands, levels
+from raftsafe.node.store.canary import POD_NUMBERS
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.commands import RID_SIZE
+from raftsafe.node.store.records import Record
+from raftsafe.node.store.store import Store
 
 from .machine import put_command
 from .world import World

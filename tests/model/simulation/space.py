@@ -1,10 +1,10 @@
-"""Full volumes, whose members delete their files and write them again (node/raft/reclaim.py)."""
+"""Full volumes, whose members delete their files and write them again (node/raftsafe/node/raft/reclaim.py)."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from node.raft import reclaim
+from raftsafe.node.raft import reclaim
 
 from .damage import count
 

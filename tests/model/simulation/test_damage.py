@@ -10,10 +10,10 @@ from unittest import mock
 
 import pytest
 
-from node.errors import Damage
-from node.raft import end_mark, scrub, wal_format, wal_reader
-from node.raft.files import set_aside
-from node.raft.wal import Wal
+from raftsafe.model.errors import Damage
+from raftsafe.node.raft import end_mark, scrub, wal_format, wal_reader
+from raftsafe.node.raft.files import set_aside
+from raftsafe.node.raft.wal import Wal
 
 from .disk import Died, MemoryFiles, PlainKeys
 

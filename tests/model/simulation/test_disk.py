@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-from node.raft.wal import Wal
+from raftsafe.node.raft.wal import Wal
 
 from .disk import Died, MemoryFiles, PlainKeys
 

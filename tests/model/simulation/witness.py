@@ -11,9 +11,9 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
-from node.raft.interfaces import MEMBERSHIP, SnapshotMeta
-from node.raft.log import ADD, CUT, HARD, RESET, Op
-from node.raft.membership import Config
+from raftsafe.node.raft.interfaces import MEMBERSHIP, SnapshotMeta
+from raftsafe.node.raft.log import ADD, CUT, HARD, RESET, Op
+from raftsafe.node.raft.membership import Config
 
 
 @dataclasses.dataclass

@@ -13,11 +13,11 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from node.raft import codec
-from node.raft.core import Core
-from node.raft.interfaces import MEMBERSHIP
-from node.raft.membership import Config
-from node.raft.status import role_of
+from raftsafe.node.raft import codec
+from raftsafe.node.raft.core import Core
+from raftsafe.node.raft.interfaces import MEMBERSHIP
+from raftsafe.node.raft.membership import Config
+from raftsafe.node.raft.status import role_of
 
 from .pod import SimNode
 from .witness import Witness

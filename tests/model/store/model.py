@@ -7,14 +7,14 @@ from typing import Any
 
 from msgspec import UNSET
 
-from node.model.attributes import RECIPE
-from node.model.levels import Level
-from node.store import commands as c
-from node.store.canary import MAX_PODS, Canary
-from node.store.columns import columns
-from node.store.records import STRING_OVERHEAD_BYTES, Limits
-from node.store.rotation import Rotation
-from node.store.store import Store
+from raftsafe.model.attributes import RECIPE
+from raftsafe.model.levels import Level
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.canary import MAX_PODS, Canary
+from raftsafe.node.store.columns import columns
+from raftsafe.node.store.records import STRING_OVERHEAD_BYTES, Limits
+from raftsafe.node.store.rotation import Rotation
+from raftsafe.node.store.store import Store
 
 LIMITS = Limits(secrets=3, stored_bytes=1200, history=2, grants=2, tombstones=2, keys=2, sessions=12)
 CANARY_COLUMNS = [column for column in columns(Canary) if column.level <= Level.SECRET_ROTATION]

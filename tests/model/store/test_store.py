@@ -11,13 +11,13 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 from msgspec import UNSET
 
-from node.model.attributes import KEPT, RECIPE
-from node.model.levels import Level
-from node.store import commands as c
-from node.store.command_bytes import encode
-from node.store.levels import NEWEST, RELEASES
-from node.store.rotation import Rotation
-from node.store.store import Store
+from raftsafe.model.attributes import KEPT, RECIPE
+from raftsafe.model.levels import Level
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.levels import NEWEST, RELEASES
+from raftsafe.node.store.rotation import Rotation
+from raftsafe.node.store.store import Store
 
 from ...fakes.records import built
 from .model import LIMITS, Model, shown, weigh_all

@@ -12,7 +12,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-BUILD_SCRIPT = Path(__file__).parents[3] / "statefulset" / "images" / "build"
+BUILD_SCRIPT = Path(__file__).parents[3] / "statefulset/raftsafe/install/images/build"
 OUTDATED, UNREACHED = 1, 3
 
 
@@ -33,7 +33,9 @@ def main(reference: str) -> int:
         print(f"{tag}: the pinned digest is the current one")
         return 0
     print(f"{tag} has a newer build. To pin it:")
-    print(f"  sed -i s/{pinned}/{current}/ statefulset/images/build statefulset/images/*.Dockerfile")
+    print(
+        f"  sed -i s/{pinned}/{current}/ statefulset/raftsafe/install/images/build statefulset/raftsafe/install/images/*.Dockerfile"
+    )
     return OUTDATED
 
 

@@ -13,7 +13,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-IMAGES = Path(__file__).parents[3] / "statefulset" / "images"
+IMAGES = Path(__file__).parents[3] / "statefulset/raftsafe/install/images"
 KNOWN, UNREACHED = 1, 3
 
 

@@ -22,7 +22,7 @@ from ...lab.images import NAMES, build
 from .host import install, sh
 
 ROOT = Path(__file__).parents[3]
-IMAGES = ROOT / "statefulset" / "images"
+IMAGES = ROOT / "statefulset/raftsafe/install/images"
 USER = 65532
 
 ENTER = """

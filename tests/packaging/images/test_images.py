@@ -17,7 +17,7 @@ from ...fakes.reserved_port import reserved_ports
 from ...lab.images import NAMES
 from ...waiting import until
 
-IMAGES = Path(__file__).parents[3] / "statefulset" / "images"
+IMAGES = Path(__file__).parents[3] / "statefulset/raftsafe/install/images"
 MIB = 1 << 20
 DRIVERS = {"psycopg", "pymysql", "redis"}
 UNUSED = {"rich", "pygments", "markdown_it", "mdurl", "trustme", "aiohttp_retry", "cffi", "pycparser"}
@@ -145,7 +145,7 @@ def test_packages_that_no_image_loads_are_left_out(images, name):
     (kubernetes,) = images[name].root.glob("opt/raftsafe/lib/python3*/site-packages/kubernetes")
     assert (kubernetes / "client").is_dir() and not (kubernetes / "aio").exists()
     assert {path.stem for path in kubernetes.glob("client/api/*.py")} == {"__init__", "coordination_v1_api"}
-    assert not (kubernetes.parent / "statefulset" / "dev").exists()
+    assert not (kubernetes.parent / "statefulset/raftsafe/dev").exists()
 
 
 def programs(image) -> set[str]:
@@ -166,8 +166,8 @@ def test_the_applier_has_only_itself_and_the_drivers(images):
 
 DRIVERS_WORK = """
 import importlib, pkgutil, ssl
-import psycopg, pymysql._auth, statefulset.applier
-for module in pkgutil.walk_packages(statefulset.applier.__path__, "statefulset.applier."):
+import psycopg, pymysql._auth, raftsafe.applier
+for module in pkgutil.walk_packages(raftsafe.applier.__path__, "raftsafe.applier."):
     importlib.import_module(module.name)
 print(psycopg.pq.version() // 10_000, pymysql._auth._have_cryptography, bool(ssl.create_default_context().get_ca_certs()))
 """

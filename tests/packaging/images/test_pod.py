@@ -9,8 +9,8 @@ import jsonpatch
 import pytest
 import trustme
 
-from statefulset.injector.annotations import read_options
-from statefulset.injector.patch import InjectorSettings, patch
+from raftsafe.control.injector.annotations import read_options
+from raftsafe.control.injector.patch import InjectorSettings, patch
 
 from ...fakes.programs import build, variables
 from ...unit.sidecar.fake_node import FakeNode, make_token

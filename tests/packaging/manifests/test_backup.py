@@ -8,8 +8,9 @@ from typing import Any
 import kubernetes_validate
 import yaml
 
-from node.model.routes import BY_ACTION
-from statefulset import manifests, output, rights
+from raftsafe.install import manifests, rights
+from raftsafe.model.api.routes import BY_ACTION
+from raftsafe.terminal import output
 
 from ...fakes import pod_security
 

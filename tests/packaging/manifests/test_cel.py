@@ -12,10 +12,10 @@ import celpy
 import pytest
 from celpy import celtypes
 
-from statefulset import manifests
-from statefulset.client import timestamps
-from statefulset.injector.patch import INJECTED
-from statefulset.injector.pods import IDENTITY
+from raftsafe.client import timestamps
+from raftsafe.control.injector.patch import INJECTED
+from raftsafe.control.injector.pods import IDENTITY
+from raftsafe.install import manifests
 
 from .cel import evaluate
 

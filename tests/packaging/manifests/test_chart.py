@@ -12,10 +12,11 @@ from typing import Any
 import pytest
 import yaml
 
-from statefulset import VERSION, manifests
-from statefulset.chart.write import write
-from statefulset.installation import KEEP_CLEAR, STORE_LABEL
-from statefulset.manifests import Options
+from raftsafe.install import manifests
+from raftsafe.install.chart.write import write
+from raftsafe.install.installation import KEEP_CLEAR, STORE_LABEL
+from raftsafe.install.manifests import Options
+from raftsafe.version import VERSION
 
 from ...fakes import velero
 

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 import yaml
 
-from statefulset import manifests
-from statefulset.chart.write import write
-from statefulset.manifests import Options
+from raftsafe.install import manifests
+from raftsafe.install.chart.write import write
+from raftsafe.install.manifests import Options
 
 Warnings = Callable[[dict[str, Any]], list[str]]
 NOTES_AS_OBJECT = 'notes: {{ include (print .Template.BasePath "/NOTES.txt") . | toJson }}\n'

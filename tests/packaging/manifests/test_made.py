@@ -13,16 +13,16 @@ import jsonschema
 import kubernetes_validate
 import pytest
 
-from node.model.attributes import Attributes
-from statefulset import manifests
-from statefulset.chaos import permissions, resources
-from statefulset.chaos.target import StoreTarget
-from statefulset.cli.commands.seal import manifest
-from statefulset.controller import bundle, event_schedule
-from statefulset.controller.safesecrets import reconcile
-from statefulset.controller.trouble import Trouble
-from statefulset.injector.admission import review
-from statefulset.injector.patch import InjectorSettings
+from raftsafe.cli.commands.seal import manifest
+from raftsafe.control.controller import bundle, event_schedule
+from raftsafe.control.controller.safesecrets import reconcile
+from raftsafe.control.controller.trouble import Trouble
+from raftsafe.control.injector.admission import review
+from raftsafe.control.injector.patch import InjectorSettings
+from raftsafe.dev.chaos import permissions, resources
+from raftsafe.dev.chaos.target import StoreTarget
+from raftsafe.install import manifests
+from raftsafe.model.attributes import Attributes
 
 from ...fakes import pod_security
 

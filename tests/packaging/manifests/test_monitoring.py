@@ -20,9 +20,9 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from node.api.metrics import Metrics
-from node.model.routes import BY_ACTION
-from statefulset import manifests, rights
+from raftsafe.install import manifests, rights
+from raftsafe.model.api.routes import BY_ACTION
+from raftsafe.node.api.metrics import Metrics
 
 from ...unit.node.api.rig import Node
 

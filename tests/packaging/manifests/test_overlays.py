@@ -12,7 +12,8 @@ import kubernetes_validate.utils
 import pytest
 import yaml
 
-from statefulset import manifests, output, rights
+from raftsafe.install import manifests, rights
+from raftsafe.terminal import output
 
 from ...fakes import pod_security
 from .schemas import VERSION

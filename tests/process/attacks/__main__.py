@@ -13,8 +13,8 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from statefulset.dev.check.plaintext import files_below, needles, search
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev.check.plaintext import files_below, needles, search
+from raftsafe.dev.harness import DevCluster, Options
 
 from ...waiting import poll
 from . import calls, listeners, slow, tokens, volumes

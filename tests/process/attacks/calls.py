@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import urllib.parse
 
-from statefulset.cli.sealing import public_key, seal
+from raftsafe.cli.sealing import public_key, seal
 
 from .table import Attack
 from .world import CANARY, SECRET, World, said

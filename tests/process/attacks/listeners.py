@@ -10,8 +10,8 @@ import time
 
 import msgpack
 
-from node.crypto import certs
-from sidecar.wire import messages as m
+from raftsafe.node.crypto import certs
+from raftsafe.sidecar.wire import messages as m
 
 from .table import Attack
 from .world import PATIENCE, SECRET, World

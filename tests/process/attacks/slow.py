@@ -9,9 +9,9 @@ import contextlib
 import select
 import time
 
-from node.api.limits import MAX_TOTAL_BODY_BYTES, SUBJECT_LIMIT_DIVISOR
-from node.model.requests import MAX_BODY_BYTES
-from sidecar.wire import messages as m
+from raftsafe.model.api.requests import MAX_BODY_BYTES
+from raftsafe.node.api.limits import MAX_TOTAL_BODY_BYTES, SUBJECT_LIMIT_DIVISOR
+from raftsafe.sidecar.wire import messages as m
 
 from .table import Attack
 from .world import World

@@ -13,8 +13,8 @@ from typing import Any
 import jwt
 from cryptography.hazmat.primitives import serialization
 
-from statefulset.dev.issuer import SigningKey
-from statefulset.installation import ADMIN_AUDIENCE, DELIVERY_AUDIENCE
+from raftsafe.dev.issuer import SigningKey
+from raftsafe.install.installation import ADMIN_AUDIENCE, DELIVERY_AUDIENCE
 
 from ...waiting import poll
 from .table import Attack

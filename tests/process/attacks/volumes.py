@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from statefulset.dev import programs
+from raftsafe.dev import programs
 
 from ...waiting import poll
 from .table import Attack
@@ -105,9 +105,9 @@ def wrong_server(world: World) -> str:
 
 NOBODY = 65534
 HARDENED = {
-    "safe-node": ("from node.__main__ import harden as hide", "hide()"),
-    "safe-sidecar": ("from sidecar.memory import block_inspection as hide", "hide()"),
-    "safe-control": ("from statefulset.__main__ import protect_memory as hide", "hide()"),
+    "safe-node": ("from raftsafe.node.__main__ import harden as hide", "hide()"),
+    "safe-sidecar": ("from raftsafe.sidecar.memory import block_inspection as hide", "hide()"),
+    "safe-control": ("from raftsafe.control.__main__ import protect_memory as hide", "hide()"),
     "control": ("", ""),
 }
 AS_NOBODY = "os.setgroups([]); os.setgid({0}); os.setuid({0})"

@@ -14,14 +14,14 @@ import time
 from pathlib import Path
 from typing import Any
 
-from node.crypto import certs
-from node.raft import transport
-from sidecar.wire import messages as m
-from sidecar.wire.frames import FrameReader
-from statefulset.dev.harness import DevCluster
-from statefulset.dev.issuer import SigningKey
-from statefulset.dev.programs import CLUSTER
-from statefulset.installation import ADMIN_AUDIENCE, DELIVERY_AUDIENCE
+from raftsafe.dev.harness import DevCluster
+from raftsafe.dev.issuer import SigningKey
+from raftsafe.dev.programs import CLUSTER
+from raftsafe.install.installation import ADMIN_AUDIENCE, DELIVERY_AUDIENCE
+from raftsafe.node.crypto import certs
+from raftsafe.node.raft import transport
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import FrameReader
 
 PATIENCE = 60.0
 """Seconds for any answer; a listener that says nothing for so long has not refused."""

@@ -13,7 +13,7 @@ from typing import Final
 
 import httpx
 
-from statefulset import manifests
+from raftsafe.install import manifests
 
 from ...fakes.reserved_port import reserved_port
 from ..integrations.control_plane import ControlPlane, control_plane

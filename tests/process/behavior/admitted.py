@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from statefulset.injector.annotations import parse_quantity
+from raftsafe.control.injector.annotations import parse_quantity
 
 from .pods import Document
 

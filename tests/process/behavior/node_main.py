@@ -6,8 +6,8 @@ Otherwise timing would decide which pod has the value on trial. tests/process/pr
 import asyncio
 import sys
 
-from node.__main__ import main
-from node.canaries.driver import CanaryDriver
+from raftsafe.node.__main__ import main
+from raftsafe.node.canaries.driver import CanaryDriver
 
 
 async def stand_still(_driver):

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from statefulset.dev.harness import silent
-from statefulset.dev.programs import MODULES
+from raftsafe.dev.harness import silent
+from raftsafe.dev.programs import MODULES
 
 from ...fakes.forked import Forking
 from ...waiting import until

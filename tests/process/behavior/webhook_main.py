@@ -10,10 +10,10 @@ from pathlib import Path
 from aiohttp import web
 from statefulset.injector.server import application
 
-from statefulset.injector import policies
-from statefulset.injector.patch import InjectorSettings
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import Endpoint, Login
+from raftsafe.control.injector import policies
+from raftsafe.control.injector.patch import InjectorSettings
+from raftsafe.kube.api import Api
+from raftsafe.kube.endpoint import Endpoint, Login
 
 port, image, url = sys.argv[1:]
 policies.TIMEOUT_SECONDS = 20  # or a busy host would change the verdict

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from statefulset.dev.harness import DevCluster, Options
-from statefulset.dev.processes import Program
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.dev.processes import Program
 
 
 class Applications:

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from statefulset.dev import claims
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev import claims
+from raftsafe.dev.harness import DevCluster, Options
 
 from .dev_process import Dev, process_stat
 

@@ -9,7 +9,7 @@ import subprocess
 import threading
 from pathlib import Path
 
-from statefulset.dev import claims, programs
+from raftsafe.dev import claims, programs
 
 from .patience import PATIENCE
 

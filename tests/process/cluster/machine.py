@@ -11,9 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from statefulset import installation
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster
+from raftsafe.install import installation
 
 from ...fakes.chaos_run import OWN
 from ...fakes.cluster import Document
@@ -64,7 +64,7 @@ class Machine:
     def start(self, pod: Document, log: Path) -> Any:
         name = pod["metadata"]["name"]
         module, asked = command(pod)
-        if module == "statefulset.chaos.writer":
+        if module == "raftsafe.dev.chaos.writer":
             token = self._cluster.issuer.token(OWN, name, audience=installation.ADMIN_AUDIENCE, pod=name)
             (self._folder / "writer-token").write_text(token)
             asked |= {"servers": list(self._cluster.servers()), "ca": str(self._cluster.folders.ca_file)}

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from node.model import routes
-from statefulset.chaos.links import LinkedCluster
+from raftsafe.dev.chaos.links import LinkedCluster
+from raftsafe.model.api import routes
 
 from ...fakes import folders
 

@@ -18,12 +18,12 @@ import httpx
 import pytest
 from aiohttp import web
 
-from statefulset import manifests
-from statefulset.injector.patch import InjectorSettings
-from statefulset.injector.serving.policies import PolicyReader
-from statefulset.injector.serving.server import application
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import Endpoint, Login
+from raftsafe.control.injector.patch import InjectorSettings
+from raftsafe.control.injector.serving.policies import PolicyReader
+from raftsafe.control.injector.serving.server import application
+from raftsafe.install import manifests
+from raftsafe.kube.api import Api
+from raftsafe.kube.endpoint import Endpoint, Login
 
 from ... import waiting
 from ..integrations.control_plane import control_plane
@@ -146,7 +146,7 @@ def api(tmp_path_factory):
         (context := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)).load_cert_chain(folder / "server.pem")
         cluster.webhook = stack.enter_context(serving(app, context))
         stack.enter_context(pytest.MonkeyPatch.context()).setattr(
-            "statefulset.injector.serving.policies.TIMEOUT_SECONDS", 20
+            "raftsafe.control.injector.serving.policies.TIMEOUT_SECONDS", 20
         )
         for each in manifests.load():
             if each["kind"].startswith("ClusterRole") and each["metadata"]["name"] == "raftsafe-control":

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from statefulset.dev.harness import Options
+from raftsafe.dev.harness import Options
 
 from .patience import poll
 from .rotating import Cluster

@@ -16,11 +16,11 @@ from typing import Any
 
 import pytest
 
-from statefulset.client.errors import ClientError
-from statefulset.dev import programs
-from statefulset.dev.check.plaintext import needles
-from statefulset.dev.harness import DevCluster, Options
-from statefulset.dev.processes import Program
+from raftsafe.client.errors import ClientError
+from raftsafe.dev import programs
+from raftsafe.dev.check.plaintext import needles
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.dev.processes import Program
 
 from .patience import poll
 

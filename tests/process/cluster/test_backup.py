@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster
 
 from .patience import poll
 

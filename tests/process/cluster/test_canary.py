@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from statefulset.dev.harness import Options
+from raftsafe.dev.harness import Options
 
 from .applications import Applications, Cluster, Watcher, applications
 from .patience import poll

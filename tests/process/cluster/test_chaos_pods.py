@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
-from statefulset import installation
-from statefulset.chaos import assignments, namespace
-from statefulset.cli.commands import chaos
-from statefulset.cli.run import run
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.cli.commands import chaos
+from raftsafe.cli.run import run
+from raftsafe.dev.chaos import assignments, namespace
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.install import installation
 
 from ...fakes.apiserver import ApiServer
 from ...fakes.chaos_run import OWN, install, refusals, rights, use_kubeconfig
@@ -30,7 +30,7 @@ WRITER = f"system:serviceaccount:{OWN}:writer"
 
 @pytest.fixture
 def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[ApiServer, DevCluster, Kubelet]]:
-    from statefulset.chaos.permissions import PERMISSIONS
+    from raftsafe.dev.chaos.permissions import PERMISSIONS
 
     with DevCluster(Options(workloads=0, port=0, private=True, restart=False)) as cluster:
         cluster.issuer.api.bind("raftsafe-editor", WRITER, OWN)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from statefulset.dev import claims, programs
+from raftsafe.dev import claims, programs
 
 pytestmark = pytest.mark.slow
 

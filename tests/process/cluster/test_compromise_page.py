@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster, Options
 
 from .patience import poll
 

@@ -15,7 +15,7 @@ import time
 
 import pytest
 
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev.harness import DevCluster, Options
 
 from ... import waiting
 from ...checkout import ROOT

@@ -18,9 +18,9 @@ from typing import Any
 
 import pytest
 
-from sidecar.settings import mounts
-from statefulset.dev import claims, ports, programs
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev import claims, ports, programs
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.sidecar.settings import mounts
 
 from ...fakes.statuses import statuses
 from .dev_process import Dev

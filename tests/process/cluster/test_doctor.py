@@ -18,10 +18,10 @@ from typing import Any
 import pytest
 import yaml
 
-from statefulset.chaos.links import LinkedCluster
-from statefulset.dev import programs
-from statefulset.dev.harness import Options
-from statefulset.doctor.gathering.gather import path_of
+from raftsafe.cli.doctor.gathering.gather import path_of
+from raftsafe.dev import programs
+from raftsafe.dev.chaos.links import LinkedCluster
+from raftsafe.dev.harness import Options
 
 from ...fakes import clock
 from ...fakes.apiserver import ApiServer, parse_path
@@ -140,7 +140,10 @@ def test_a_node_that_starts_two_days_behind_serves_with_the_time_of_the_others(
     client.change("PUT", "/v1/secrets/demo/dated", body={"fields": {"value": "eA=="}})
     assert abs(client.read("/v1/secrets/demo/dated").data["created_ms"] - began_ms) < 60_000
     assert re.search(r"is 17280\d s behind|is 17279\d s behind", client.read("/v1/status").data["clock"]["trouble"])
-    assert "ERROR node.clock the clock of this node's host" in (cluster.folders.logs / "safe-2.log").read_text()
+    assert (
+        "ERROR raftsafe.node.base.clock the clock of this node's host"
+        in (cluster.folders.logs / "safe-2.log").read_text()
+    )
     assert trouble().startswith("clocks: the clock of safe-2")
     cluster.set_clock("safe-2", 0)
     assert poll(lambda: not trouble(), seconds=60), trouble()

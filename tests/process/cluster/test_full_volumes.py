@@ -13,8 +13,8 @@ import sys
 
 import pytest
 
-from statefulset.client.errors import ClientError
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.client.errors import ClientError
+from raftsafe.dev.harness import DevCluster, Options
 
 from ...checkout import ROOT
 from ...fakes.namespaces import unshare

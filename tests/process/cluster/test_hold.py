@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
 
 from ...fakes.forked import forking
 from ...fakes.held import Application, application, is_ready

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
 
 from .patience import poll
 

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from node.model import routes
-from statefulset.dev import harness
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev import harness
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.model.api import routes
 
 from .patience import poll
 

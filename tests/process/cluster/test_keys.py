@@ -11,16 +11,16 @@ from typing import Any
 
 import pytest
 
-from node.crypto import identity
-from node.crypto.envelope import FileKeys
-from node.crypto.rootkey import RootKey, wrapped_by
-from node.raft import snapshot
-from node.raft.files import Folder
-from node.raft.wal import Wal
-from node.store.levels import NEWEST
-from node.store.store import Store
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.node.crypto import identity
+from raftsafe.node.crypto.envelope import FileKeys
+from raftsafe.node.crypto.rootkey import RootKey, wrapped_by
+from raftsafe.node.raft import snapshot
+from raftsafe.node.raft.files import Folder
+from raftsafe.node.raft.wal import Wal
+from raftsafe.node.store.levels import NEWEST
+from raftsafe.node.store.store import Store
 
 from ...fakes.folders import contents
 from .patience import poll

@@ -10,11 +10,11 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
-from node.crypto import rings
-from node.model import routes
-from statefulset import installation
-from statefulset.dev.harness import Options
-from statefulset.identity import start
+from raftsafe.control.identity import start
+from raftsafe.dev.harness import Options
+from raftsafe.install import installation
+from raftsafe.model.api import routes
+from raftsafe.node.crypto import rings
 
 from ...fakes.folders import contents
 from ...fakes.forked import forking

@@ -10,8 +10,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from node.keys import kms
-from node.keys.kms_grpc import GrpcPlugin
+from raftsafe.node.keys import kms
+from raftsafe.node.keys.kms_grpc import GrpcPlugin
 
 from ...fakes.reserved_port import reserved_port
 from ...lab.kms import vault as vaults

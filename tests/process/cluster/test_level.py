@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from node.store.levels import NEWEST, RELEASES
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.node.store.levels import NEWEST, RELEASES
 
 from ...fakes.folders import contents
 from .patience import poll

@@ -18,9 +18,9 @@ from typing import Any
 
 import pytest
 
-from statefulset import installation
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.install import installation
 
 from ...e2e import driver as hands
 from ...e2e import test_life as life
@@ -194,7 +194,7 @@ def _control(dev: DevCluster, api: ApiServer, folder: Path) -> subprocess.Popen[
         "SAFE_TOKEN_FILE": str(folder / "control-token"),
         "SAFE_WEBHOOK_PORT": "0",
     }
-    return process([sys.executable, "-m", "statefulset", "run"], folder / "control.log", env)
+    return process([sys.executable, "-m", "raftsafe.control", "run"], folder / "control.log", env)
 
 
 @pytest.mark.timeout(600)

@@ -8,8 +8,8 @@ import time
 
 import pytest
 
-from node.delivery.members import ROUND_SECONDS
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
+from raftsafe.node.delivery.members import ROUND_SECONDS
 
 from .patience import poll
 

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from node.model import routes
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
+from raftsafe.model.api import routes
 
 from .patience import poll
 from .store_steps import scraped

@@ -24,9 +24,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from statefulset.dev.harness import DevCluster, Options
-from statefulset.dev.processes import Program, bound
-from statefulset.injector.merge import merge_options
+from raftsafe.control.injector.merge import merge_options
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.dev.processes import Program, bound
 
 from ...fakes.reserved_port import reserved_ports
 from ..integrations.programs import CACHE, HOST, ROOT, blocks

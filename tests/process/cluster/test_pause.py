@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from node.model.evidence import MIN_WAVE_SECONDS
-from statefulset.dev import programs
-from statefulset.dev.harness import CommandResult, Options
+from raftsafe.dev import programs
+from raftsafe.dev.harness import CommandResult, Options
+from raftsafe.model.api.evidence import MIN_WAVE_SECONDS
 
 from ...fakes.forked import forking
 from .applications import Applications, Cluster, Watcher, applications

@@ -8,7 +8,7 @@ import signal
 
 import pytest
 
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
 
 from .patience import poll
 from .writer import Writer

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
 
 from ...fakes.statuses import statuses
 from .patience import poll

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from statefulset import installation
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster
+from raftsafe.install import installation
 
 from ...fakes import installation as fake
 from ...fakes.statuses import statuses

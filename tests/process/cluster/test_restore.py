@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
 
 from ...waiting import until
 from .patience import poll

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from statefulset.dev.harness import Options
+from raftsafe.dev.harness import Options
 
 from .patience import poll
 from .rotating import Cluster

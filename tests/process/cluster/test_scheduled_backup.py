@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from statefulset import installation, manifests
-from statefulset.dev.harness import CommandResult, DevCluster
+from raftsafe.dev.harness import CommandResult, DevCluster
+from raftsafe.install import installation, manifests
 
 pytestmark = pytest.mark.slow
 

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from node.raft.room import VolumeReserve
+from raftsafe.node.raft.room import VolumeReserve
 
 from ...checkout import ROOT
 from ...fakes.namespaces import unshare

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from node.model import requests, routes
-from statefulset.client.errors import ClientError
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.client.errors import ClientError
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.model.api import requests, routes
 
 from ...waiting import until
 from .patience import PATIENCE

@@ -8,12 +8,12 @@ import time
 
 import pytest
 
-from node.model import routes
-from statefulset.client.connection import ClusterOptions
-from statefulset.client.retries import CONNECT_SECONDS
-from statefulset.client.together import BackgroundCall
-from statefulset.dev.harness import DevCluster, Options
-from statefulset.doctor.gathering.gather import gather
+from raftsafe.cli.doctor.gathering.gather import gather
+from raftsafe.client.connection import ClusterOptions
+from raftsafe.client.retries import CONNECT_SECONDS
+from raftsafe.client.together import BackgroundCall
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.model.api import routes
 
 pytestmark = pytest.mark.slow
 

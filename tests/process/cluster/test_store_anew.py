@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
 
 from .patience import poll
 

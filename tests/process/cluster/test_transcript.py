@@ -14,7 +14,7 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from statefulset.dev import programs
+from raftsafe.dev import programs
 
 from .dev_process import Dev
 from .pages import steps

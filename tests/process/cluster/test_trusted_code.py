@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 import trustme
 
-from statefulset.dev import programs
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev import programs
+from raftsafe.dev.harness import DevCluster, Options
 
 from ...fakes.node_rights import Api
 from . import tracer
@@ -110,16 +110,20 @@ def test_page_names_every_module_that_holds_a_value(trace, tmp_path: Path, memor
         safe("put", "demo/applied", stdin=b"another value")
         safe("backup", "restore", backup, "--replace", "--yes")
     one_of_each_stage = {
-        "node/put_builder.py",
-        "node/certificates/pem.py",
-        "node/model/patterns.py",
-        "node/delivery/secret_frames.py",
-        "sidecar/files/generations.py",
-        "sidecar/render/template.py",
-        "node/backup/reader.py",
+        "node/raftsafe/node/writes/put_builder.py",
+        "node/raftsafe/node/certificates/pem.py",
+        "node/raftsafe/model/patterns.py",
+        "node/raftsafe/node/delivery/secret_frames.py",
+        "sidecar/raftsafe/sidecar/files/generations.py",
+        "sidecar/raftsafe/sidecar/render/template.py",
+        "node/raftsafe/node/backup/reader.py",
     }
     assert one_of_each_stage <= holders()
-    assert not [file for file in holders() if file.startswith(("node/raft/", "node/store/", "node/audit/"))]
+    assert not [
+        file
+        for file in holders()
+        if file.startswith(("node/raftsafe/node/raft/", "node/raftsafe/node/store/", "node/raftsafe/node/audit/"))
+    ]
     assert omitted(holders()) == []
 
 
@@ -132,7 +136,7 @@ def test_page_names_every_module_of_the_init_container_that_holds_the_root_key(t
         identity.parent.mkdir()
         settings = {"SAFE_ACCOUNT_DIR": api.folder, "SAFE_DATA_DIR": tmp_path / pod, "SAFE_IDENTITY_DIR": identity}
         env = programs.clean(os.environ) | api.env | {name: str(path) for name, path in settings.items()}
-        subprocess.run([sys.executable, "-m", "statefulset", "identity"], env=env, timeout=PATIENCE, check=True)
+        subprocess.run([sys.executable, "-m", "raftsafe.control", "identity"], env=env, timeout=PATIENCE, check=True)
         return (identity / "root.key").read_bytes()
 
     try:
@@ -141,5 +145,5 @@ def test_page_names_every_module_of_the_init_container_that_holds_the_root_key(t
         assert start("safe-1") == key
     finally:
         api.stop()
-    assert {"statefulset/identity/folder.py", "node/crypto/identity.py"} <= holders()
+    assert {"statefulset/raftsafe/control/identity/folder.py", "node/raftsafe/node/crypto/identity.py"} <= holders()
     assert omitted(holders()) == []

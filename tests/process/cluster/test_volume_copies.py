@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from node.model import queries, requests, routes
-from statefulset.client.errors import ClientError
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.client.errors import ClientError
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.model.api import queries, requests, routes
 
 from .patience import PATIENCE, poll
 

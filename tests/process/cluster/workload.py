@@ -8,7 +8,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from statefulset.dev.harness import DevCluster
+from raftsafe.dev.harness import DevCluster
 
 
 def put(cluster: DevCluster, name: str, value: bytes) -> int:

@@ -7,8 +7,8 @@ import itertools
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from statefulset.client.errors import ClientError
-from statefulset.dev.harness import DevCluster
+from raftsafe.client.errors import ClientError
+from raftsafe.dev.harness import DevCluster
 
 
 class Writer:

@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from statefulset.dev.errors import DevError
+from raftsafe.dev.errors import DevError
 
 from ..upgrade.trial import conclude, said, under_load
 from . import backups, keys

@@ -7,7 +7,7 @@ import functools
 import time
 from typing import Any, Final
 
-from node.store.levels import NEWEST
+from raftsafe.node.store.levels import NEWEST
 
 from ...waiting import poll
 from ..upgrade.api import Client

@@ -13,10 +13,10 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from statefulset.dev import programs
-from statefulset.dev.errors import DevError
-from statefulset.dev.harness import CommandResult, DevCluster
-from statefulset.dev.processes import bound
+from raftsafe.dev import programs
+from raftsafe.dev.errors import DevError
+from raftsafe.dev.harness import CommandResult, DevCluster
+from raftsafe.dev.processes import bound
 
 from ...waiting import poll, until
 from ..upgrade.cluster import NEW, PATIENCE, Cluster

@@ -11,7 +11,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from statefulset.dev.processes import bound
+from raftsafe.dev.processes import bound
 
 from ... import waiting
 from ...fakes.reserved_port import reserved_port
@@ -65,7 +65,7 @@ class Applier:
 
 
 @contextlib.contextmanager
-def running(secrets: Path, *, program: tuple[str, ...] = ("-m", "statefulset.applier"), **env: object):
+def running(secrets: Path, *, program: tuple[str, ...] = ("-m", "raftsafe.applier"), **env: object):
     """Yield an Applier for the files in `secrets`, which need not exist yet."""
     port = reserved_port()
     with tempfile.TemporaryDirectory() as home:

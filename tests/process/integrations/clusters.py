@@ -15,16 +15,16 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from statefulset import installation
-from statefulset.client.connection import Connection
-from statefulset.controller.safesecrets.secrets import SecretReconciler
-from statefulset.controller.store import Store as Nodes
-from statefulset.dev import programs
-from statefulset.dev.harness import Workload
-from statefulset.identity.start import IdentityInstaller
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import in_cluster
-from statefulset.kube.objects import Objects
+from raftsafe.client.connection import Connection
+from raftsafe.control.controller.safesecrets.secrets import SecretReconciler
+from raftsafe.control.controller.store import Store as Nodes
+from raftsafe.control.identity.start import IdentityInstaller
+from raftsafe.dev import programs
+from raftsafe.dev.harness import Workload
+from raftsafe.install import installation
+from raftsafe.kube.api import Api
+from raftsafe.kube.endpoint import in_cluster
+from raftsafe.kube.objects import Objects
 
 from ...fakes import folders
 from .control_plane import ControlPlane, Store
@@ -37,11 +37,11 @@ SLOTS = ("", ".previous", ".next")
 RECONCILE_ONCE = """
 import os, sys
 from pathlib import Path
-from statefulset.client.connection import Connection
-from statefulset.controller.secrets import SecretReconciler
-from statefulset.controller.store import Store
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import in_cluster
+from raftsafe.client.connection import Connection
+from raftsafe.control.controller.secrets import SecretReconciler
+from raftsafe.control.controller.store import Store
+from raftsafe.kube.api import Api
+from raftsafe.kube.endpoint import in_cluster
 
 server, ca_file, token, account = sys.argv[1:]
 with Store(Connection((server,), Path(ca_file), Path(token)), server, 20.0) as store:

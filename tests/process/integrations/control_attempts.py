@@ -13,10 +13,10 @@ from collections.abc import Callable, Iterator
 import httpx
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from node.model.workloads import RESTARTED_AT
-from statefulset.installation import RECOVERY_KEY, webhook_name
-from statefulset.kube.api import utc_now
-from statefulset.kube.ownership import APPLIED
+from raftsafe.install.installation import RECOVERY_KEY, webhook_name
+from raftsafe.kube.api import utc_now
+from raftsafe.kube.ownership import APPLIED
+from raftsafe.model.kube.workloads import RESTARTED_AT
 
 KINDS = ("deployments", "statefulsets", "daemonsets")
 HOOKS = "/apis/admissionregistration.k8s.io/v1"

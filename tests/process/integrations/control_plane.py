@@ -13,9 +13,9 @@ import httpx
 import trustme
 import yaml
 
-from statefulset import installation
-from statefulset.dev.harness import DevCluster, Options
-from statefulset.kube.pod_status import condition
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.install import installation
+from raftsafe.kube.pod_status import condition
 
 from ...fakes.reserved_port import reserved_ports
 from .programs import HOST, need, serving, shell, until

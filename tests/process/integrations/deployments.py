@@ -11,10 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import yaml
 
-from node.model import requests, routes
-from statefulset import installation
-from statefulset.dev import programs
-from statefulset.dev.harness import Workload
+from raftsafe.dev import programs
+from raftsafe.dev.harness import Workload
+from raftsafe.install import installation
+from raftsafe.model.api import requests, routes
 
 from ...fakes import folders
 from ...lab import host

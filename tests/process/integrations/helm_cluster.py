@@ -8,8 +8,8 @@ import json
 import pytest
 import trustme
 
-from statefulset.controller.webhook import API_GROUP, Webhooks
-from statefulset.kube.kubeconfig import KubeconfigUser
+from raftsafe.control.controller.webhook import API_GROUP, Webhooks
+from raftsafe.kube.kubeconfig import KubeconfigUser
 
 from ...lab import host
 

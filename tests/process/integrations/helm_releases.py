@@ -11,12 +11,12 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from statefulset import installation, manifests
-from statefulset.injector.patch import InjectorSettings
-from statefulset.injector.serving.policies import PolicyReader
-from statefulset.injector.serving.server import application
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import Endpoint, Login
+from raftsafe.control.injector.patch import InjectorSettings
+from raftsafe.control.injector.serving.policies import PolicyReader
+from raftsafe.control.injector.serving.server import application
+from raftsafe.install import installation, manifests
+from raftsafe.kube.api import Api
+from raftsafe.kube.endpoint import Endpoint, Login
 
 from ...fakes.installation import READY
 from ...lab import host

@@ -14,7 +14,7 @@ from pathlib import Path
 import wsproto
 from wsproto import events
 
-from statefulset import installation, manifests
+from raftsafe.install import installation, manifests
 
 from .control_plane import Store
 from .programs import HOST

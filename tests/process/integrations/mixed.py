@@ -11,12 +11,12 @@ import json
 import subprocess
 from pathlib import Path
 
-from statefulset import installation
-from statefulset.dev import programs
-from statefulset.dev.harness import CommandResult, Workload
-from statefulset.dev.processes import bound
-from statefulset.injector.pods import SIDECAR
-from statefulset.kube.api import utc_now
+from raftsafe.control.injector.pods import SIDECAR
+from raftsafe.dev import programs
+from raftsafe.dev.harness import CommandResult, Workload
+from raftsafe.dev.processes import bound
+from raftsafe.install import installation
+from raftsafe.kube.api import utc_now
 
 from ...checkout import ROOT
 from ...fakes.held import Application, is_ready
@@ -34,11 +34,11 @@ CONTROLLERS = """kube-controller-manager --kubeconfig=kubeconfig --leader-elect=
 RESTARTS = """
 import os, sys, time
 from pathlib import Path
-from statefulset.client.connection import Connection
-from statefulset.controller.restarts import Restarts
-from statefulset.controller.store import Store
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import in_cluster
+from raftsafe.client.connection import Connection
+from raftsafe.control.controller.restarts import Restarts
+from raftsafe.control.controller.store import Store
+from raftsafe.kube.api import Api
+from raftsafe.kube.endpoint import in_cluster
 
 server, ca_file, token, account = sys.argv[1:]
 with Store(Connection((server,), Path(ca_file), Path(token)), server, 20.0) as store:

@@ -7,7 +7,7 @@ import os
 import psycopg
 import yaml
 
-from statefulset.dev.harness import Options
+from raftsafe.dev.harness import Options
 
 from ..cluster.rotating import Cluster
 from .programs import HOST, ROOT, until

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from statefulset.dev.processes import bound
+from raftsafe.dev.processes import bound
 
 from ... import waiting
 

@@ -12,7 +12,7 @@ import itertools
 import re
 from collections.abc import Iterator
 
-from statefulset.applier._postgresql_roles import Record
+from raftsafe.applier.postgresql_roles import Record
 
 from .applier_process import Applier, Login, without_sidecar
 from .databases import ORIGINAL_PASSWORD, Database, MariaDB, PostgreSQL

@@ -8,8 +8,8 @@ import subprocess
 
 import pytest
 
-from node.model.levels import Level
-from statefulset import installation
+from raftsafe.install import installation
+from raftsafe.model.levels import Level
 
 from ...checkout import ROOT
 from ...lab import host

@@ -105,7 +105,7 @@ def test_read_only_server_is_named(app, database):
 
 KILLED_AFTER_SOME_CHANGES = """
 import os, re
-from statefulset.applier import __main__, _mysql_connection as module
+from raftsafe.applier import __main__, _mysql_connection as module
 
 def run(self, statement, *more, run=module.Connection.run):
     global changes

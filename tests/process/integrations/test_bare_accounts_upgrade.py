@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from statefulset import installation
+from raftsafe.install import installation
 
 from ...checkout import ROOT
 from ...waiting import until

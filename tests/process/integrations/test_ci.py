@@ -15,7 +15,7 @@ import pytest
 import trustme
 import yaml
 
-from statefulset.dev.issuer import SigningKey
+from raftsafe.dev.issuer import SigningKey
 
 from .control_plane import Store, control_plane
 from .kubelet import as_pod, tls_server

@@ -17,9 +17,9 @@ import httpx
 import pytest
 import trustme
 
-from statefulset.controller.api_access import SERVER_UNTRUSTED, TOKEN_REJECTED
-from statefulset.doctor.gathering.webhook import Handshakes
-from statefulset.transport.stream import dial
+from raftsafe.cli.doctor.gathering.webhook import Handshakes
+from raftsafe.control.controller.api_access import SERVER_UNTRUSTED, TOKEN_REJECTED
+from raftsafe.kube.transport.stream import dial
 
 from ...fakes.reserved_port import reserved_ports
 from .control_plane import ControlPlane, control_plane
@@ -52,7 +52,7 @@ class Replica:
         }
         with (self.folder / "log").open("wb") as log:
             self.process = subprocess.Popen(
-                [sys.executable, "-m", "statefulset", "run"], env=env, stdout=log, stderr=log
+                [sys.executable, "-m", "raftsafe.control", "run"], env=env, stdout=log, stderr=log
             )
 
     def project(self) -> None:

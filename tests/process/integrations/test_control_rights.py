@@ -17,16 +17,16 @@ import time
 import httpx
 import pytest
 
-from statefulset import installation, manifests
-from statefulset.controller.lease import Lease
-from statefulset.controller.restarting import evictions as restart_evictions
-from statefulset.controller.restarting.api import Namespace, ObstacleReporter
-from statefulset.controller.restarting.plan import RESTARTED_AT
-from statefulset.controller.webhook import TAKE_OVER_SECONDS, Webhooks
-from statefulset.injector.serving.certificate import Certificate
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import Endpoint, Login
-from statefulset.kube.ownership import APPLIED
+from raftsafe.control.controller.lease import Lease
+from raftsafe.control.controller.restarting import evictions as restart_evictions
+from raftsafe.control.controller.restarting.api import Namespace, ObstacleReporter
+from raftsafe.control.controller.restarting.plan import RESTARTED_AT
+from raftsafe.control.controller.webhook import TAKE_OVER_SECONDS, Webhooks
+from raftsafe.control.injector.serving.certificate import Certificate
+from raftsafe.install import installation, manifests
+from raftsafe.kube.api import Api
+from raftsafe.kube.endpoint import Endpoint, Login
+from raftsafe.kube.ownership import APPLIED
 
 from . import control_attempts as attempts
 from .control_attempts import DRY, KINDS, MUTATING, PODS, ROWS, VALIDATING, Control

@@ -9,7 +9,7 @@ import re
 import pytest
 import yaml
 
-from statefulset.controller.safesecrets import _hooks, _ownership
+from raftsafe.control.controller.safesecrets import hooks, ownership
 
 from .deployments import HOOK, Team, running_site
 from .programs import ROOT, blocks, need, shell, until
@@ -122,7 +122,7 @@ def test_api_server_warns_of_the_objects_that_doctor_names(site, annotations, wa
         return "deletionPolicy: Retain" in response.headers.get("Warning", "")
 
     until(lambda: is_warned({}, HOOK), "the policy is in effect")
-    assert is_warned({}) == bool(_ownership.recreated_as(annotations)) == warns
+    assert is_warned({}) == bool(ownership.recreated_as(annotations)) == warns
     assert not is_warned({"deletionPolicy": "Retain"})
 
 
@@ -152,7 +152,7 @@ def test_api_server_warns_of_a_hook_that_its_tool_skips_or_removes(site, annotat
 
     until(lambda: warnings({"helm.sh/hook": "pre-upgrade"}), "the policy is in effect")
     assert warnings(annotations) == count
-    assert len(list(_hooks.mistakes(manifest(annotations)))) == count
+    assert len(list(hooks.mistakes(manifest(annotations)))) == count
 
 
 def test_doctor_names_a_hook_until_its_remedy_has_made_the_upgrade_safe(team):

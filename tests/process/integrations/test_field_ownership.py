@@ -9,10 +9,11 @@ import shutil
 
 import pytest
 
-from statefulset import VERSION, manifests
-from statefulset.chart.write import write
-from statefulset.controller.webhook import API_GROUP, Webhooks
-from statefulset.doctor import applied
+from raftsafe.cli.doctor import applied
+from raftsafe.control.controller.webhook import API_GROUP, Webhooks
+from raftsafe.install import manifests
+from raftsafe.install.chart.write import write
+from raftsafe.version import VERSION
 
 from ...lab import host
 from ..upgrade import builds

@@ -8,13 +8,14 @@ import json
 import pytest
 import yaml
 
-from node.errors import Rejected
-from node.model import patterns, routes
-from statefulset.client.connection import Connection
-from statefulset.controller.safesecrets.secrets import SecretReconciler
-from statefulset.controller.store import Store as Nodes
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import in_cluster
+from raftsafe.client.connection import Connection
+from raftsafe.control.controller.safesecrets.secrets import SecretReconciler
+from raftsafe.control.controller.store import Store as Nodes
+from raftsafe.kube.api import Api
+from raftsafe.kube.endpoint import in_cluster
+from raftsafe.model import patterns
+from raftsafe.model.api import routes
+from raftsafe.model.errors import Rejected
 
 from .control_plane import Store, control_plane
 from .programs import HOST, until

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import re
 
-from statefulset import installation
+from raftsafe.install import installation
 
-from ...unit.statefulset.doctor.documents import ALL_KEYS, WEB, manifest
+from ...unit.cli.doctor.documents import ALL_KEYS, WEB, manifest
 from . import kubelet
 from .control_plane import Store, control_plane
 from .programs import ROOT, shell

@@ -10,8 +10,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from statefulset.cli.moves._programs import Images
-from statefulset.injector.entrypoint import Entrypoint
+from raftsafe.cli.moves.programs import Images
+from raftsafe.control.injector.entrypoint import Entrypoint
 
 from .programs import HOST, PATH, need
 

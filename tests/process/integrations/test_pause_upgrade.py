@@ -9,9 +9,9 @@ import subprocess
 import pytest
 import yaml
 
-from node.model.evidence import MIN_WAVE_SECONDS
-from node.store.levels import NEWEST
-from statefulset import installation
+from raftsafe.install import installation
+from raftsafe.model.api.evidence import MIN_WAVE_SECONDS
+from raftsafe.node.store.levels import NEWEST
 
 from ...checkout import ROOT
 from ...lab import host

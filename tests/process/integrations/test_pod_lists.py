@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from node.canaries.workloads import WorkloadLists
-from node.clock import SystemClock
-from node.kube.census import Pod
-from node.kube.kube_api import KubeApi
-from node.kube.object_list import ObjectList, Turns
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.canaries.workloads import WorkloadLists
+from raftsafe.node.kube.census import Pod
+from raftsafe.node.kube.kube_api import KubeApi
+from raftsafe.node.kube.object_list import ObjectList, Turns
 
 from .control_plane import control_plane
 

@@ -10,12 +10,12 @@ import sys
 
 import pytest
 
-from statefulset import manifests
-from statefulset.chart.write import write
-from statefulset.controller.restarting.api import Namespace
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import Endpoint, Login
-from statefulset.kube.errors import ForbiddenError
+from raftsafe.control.controller.restarting.api import Namespace
+from raftsafe.install import manifests
+from raftsafe.install.chart.write import write
+from raftsafe.kube.api import Api
+from raftsafe.kube.endpoint import Endpoint, Login
+from raftsafe.kube.errors import ForbiddenError
 
 from ...lab import host
 from ..upgrade import builds
@@ -48,7 +48,7 @@ def old_safe(plane):
     except builds.Missing as missing:
         pytest.skip(str(missing))
     # Compiling a whole build would take longer than these few commands.
-    safe = ("env", "-C", source, sys.executable, "-c", "from statefulset.cli.__main__ import main; main()")
+    safe = ("env", "-C", source, sys.executable, "-c", "from raftsafe.cli.__main__ import main; main()")
     host.run(*safe, "install", "--restart-workloads", "--chart", plane.folder / "old")
     write(plane.folder / "new", manifests.Options(restart_workloads=True))
     return safe

@@ -19,7 +19,7 @@ import httpx
 import pytest
 import yaml
 
-from statefulset import installation
+from raftsafe.install import installation
 
 from ...fakes.reserved_port import reserved_port
 from .control_plane import ControlPlane, Store, control_plane

@@ -14,17 +14,17 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from node.audit.audit_log import NodeAudit
-from node.clock import SystemClock
-from node.crypto.identity import create_identity, load
-from node.keys.identity_keeper import NAME, IdentityKeeper
-from node.keys.identity_secret import configmap_data, secret_data
-from node.keys.node_keys import NodeKeys
-from node.kube.kube_api import KubeApi
-from node.model import routes
-from statefulset.identity.start import IdentityInstaller
-from statefulset.injector.patch import INJECTED
-from statefulset.kube.objects import Objects
+from raftsafe.control.identity.start import IdentityInstaller
+from raftsafe.control.injector.patch import INJECTED
+from raftsafe.kube.objects import Objects
+from raftsafe.model.api import routes
+from raftsafe.node.audit.audit_log import NodeAudit
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.crypto.identity import create_identity, load
+from raftsafe.node.keys.identity_keeper import NAME, IdentityKeeper
+from raftsafe.node.keys.identity_secret import configmap_data, secret_data
+from raftsafe.node.keys.node_keys import NodeKeys
+from raftsafe.node.kube.kube_api import KubeApi
 
 from . import programs
 from .clusters import account, reconciler

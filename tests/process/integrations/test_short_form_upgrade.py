@@ -9,9 +9,9 @@ import contextlib
 
 import pytest
 
-from statefulset.controller.restarting.restarts import Restarts
-from statefulset.kube.api import Api
-from statefulset.kube.endpoint import in_cluster
+from raftsafe.control.controller.restarting.restarts import Restarts
+from raftsafe.kube.api import Api
+from raftsafe.kube.endpoint import in_cluster
 
 from ..upgrade import builds
 from ..upgrade.cluster import NEW

@@ -7,7 +7,7 @@ import shlex
 
 import pytest
 
-from statefulset import installation
+from raftsafe.install import installation
 
 from ..upgrade import builds
 from ..upgrade.cluster import NEW

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import pytest
 
-from statefulset import manifests
-from statefulset.chart.write import write
-from statefulset.installation import NODE_LABELS, pod_names
+from raftsafe.install import manifests
+from raftsafe.install.chart.write import write
+from raftsafe.install.installation import NODE_LABELS, pod_names
 
 from ...lab import host
 from ..upgrade import builds

@@ -6,10 +6,10 @@ import functools
 import json
 import time
 
-from node.model import routes
-from statefulset.client import merge
-from statefulset.client.connection import Connection
-from statefulset.client.http import Client
+from raftsafe.client import merge
+from raftsafe.client.connection import Connection
+from raftsafe.client.http import Client
+from raftsafe.model.api import routes
 
 from . import model
 from .world import PATIENCE, Violation, require, until

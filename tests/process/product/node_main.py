@@ -7,11 +7,11 @@ import functools
 import sys
 from pathlib import Path
 
-from node.__main__ import main
-from node.canaries import driver, progress
-from node.delivery.volume_budget import VolumeBudget
-from node.rotations import driver as rotations
-from node.store import records, store
+from raftsafe.node.__main__ import main
+from raftsafe.node.canaries import driver, progress
+from raftsafe.node.delivery.volume_budget import VolumeBudget
+from raftsafe.node.rotations import driver as rotations
+from raftsafe.node.store import records, store
 
 from . import limits
 

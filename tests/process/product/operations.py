@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from node.model import queries, routes
-from statefulset.client.decoding import to_json
-from statefulset.transport.http import Upload
+from raftsafe.client.decoding import to_json
+from raftsafe.kube.transport.http import Upload
+from raftsafe.model.api import queries, routes
 
 from ...fakes.statuses import statuses
 from . import checks, model

@@ -10,8 +10,8 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-from node.model import routes
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.model.api import routes
 
 from ... import waiting
 from ...checkout import IMPORT_FROM_ROOT

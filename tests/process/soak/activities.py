@@ -9,10 +9,10 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
-from node.model import requests, routes
-from statefulset.chaos import history, payload, reader, writer
-from statefulset.chaos.pod_files import PodFiles
-from statefulset.dev.harness import Workload
+from raftsafe.dev.chaos import history, payload, reader, writer
+from raftsafe.dev.chaos.pod_files import PodFiles
+from raftsafe.dev.harness import Workload
+from raftsafe.model.api import requests, routes
 
 from .cluster import BAD, CHECKED_PREFIX, NAMESPACE, PATIENCE_SECONDS, Failure, SoakCluster, file_of, until
 from .control import Control

@@ -10,10 +10,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Final
 
-from statefulset.chaos.reader import read
-from statefulset.dev.harness import DevCluster, Options, Workload
-from statefulset.dev.processes import Program
-from statefulset.dev.tokens import TokenFiles
+from raftsafe.dev.chaos.reader import read
+from raftsafe.dev.harness import DevCluster, Options, Workload
+from raftsafe.dev.processes import Program
+from raftsafe.dev.tokens import TokenFiles
 
 from ... import waiting
 

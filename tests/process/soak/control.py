@@ -17,9 +17,10 @@ from typing import Final
 
 import jsonpatch
 
-from statefulset import VERSION, installation
-from statefulset.dev import ports
-from statefulset.injector.serving.certificate import SECRET
+from raftsafe.control.injector.serving.certificate import SECRET
+from raftsafe.dev import ports
+from raftsafe.install import installation
+from raftsafe.version import VERSION
 
 from ...fakes import installation as installed
 from ...fakes.cluster import Cluster, Document
@@ -104,5 +105,5 @@ def running(cluster: SoakCluster, folder: Path) -> Iterator[Control]:
         webhook_ports = [free.admin for free in chosen.nodes]
         for name, port in zip(REPLICAS, webhook_ports, strict=True):
             own = {"SAFE_NAME": name, "SAFE_WEBHOOK_PORT": str(port)}
-            cluster.start_process(name, (sys.executable, "-m", "statefulset", "run"), env | own)
+            cluster.start_process(name, (sys.executable, "-m", "raftsafe.control", "run"), env | own)
         yield Control(api.cluster, webhook_ports)

@@ -22,7 +22,7 @@ from typing import Final
 
 import yaml
 
-from statefulset.dev.errors import DevError
+from raftsafe.dev.errors import DevError
 
 from . import builds
 from .api import Client

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from node.model.levels import Level
-from node.store.records import Limits
-from statefulset.dev.programs import ADMIN
+from raftsafe.dev.programs import ADMIN
+from raftsafe.model.levels import Level
+from raftsafe.node.store.records import Limits
 
 from .api import Client
 from .inheritance import text

@@ -15,9 +15,9 @@ from typing import Any, Final
 
 import httpx
 
-from statefulset.chaos.history import Secret
-from statefulset.dev import programs
-from statefulset.dev.harness import CommandResult, DevCluster, Options
+from raftsafe.dev import programs
+from raftsafe.dev.chaos.history import Secret
+from raftsafe.dev.harness import CommandResult, DevCluster, Options
 
 from ...waiting import poll, until
 from .api import Access, Client

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from statefulset.dev.errors import DevError
+from raftsafe.dev.errors import DevError
 
 from . import load
 from .api import Client

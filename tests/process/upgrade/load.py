@@ -13,8 +13,8 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from statefulset.chaos import payload
-from statefulset.chaos.history import Ack, Secret
+from raftsafe.dev.chaos import payload
+from raftsafe.dev.chaos.history import Ack, Secret
 
 from ...waiting import poll
 from .api import PATIENCE, Access, Client, Refused, Unanswered

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
 
-from statefulset.chaos import payload
+from raftsafe.dev.chaos import payload
 
 from ...checkout import ROOT
 from .api import Client, Refused

@@ -12,12 +12,12 @@ import sys
 from pathlib import Path
 
 # All that these tests know of the node's modules.
-from node.crypto.envelope import FileKeys
-from node.crypto.rootkey import RootKey
-from node.raft.files import Folder
-from node.raft.snapshot import SnapshotFolder
-from node.raft.wal import Wal
-from node.store.store import Store
+from raftsafe.node.crypto.envelope import FileKeys
+from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.raft.files import Folder
+from raftsafe.node.raft.snapshot import SnapshotFolder
+from raftsafe.node.raft.wal import Wal
+from raftsafe.node.store.store import Store
 
 COMMAND = b"\0"
 """First byte of a log entry."""

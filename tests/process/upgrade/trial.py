@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
-from statefulset.chaos import lags
+from raftsafe.dev.chaos import lags
 
 from . import readback, verdict
 from .cluster import PATIENCE, Cluster

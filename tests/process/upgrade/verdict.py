@@ -10,9 +10,9 @@ import itertools
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from statefulset.chaos import lags
-from statefulset.chaos.history import Ack, final_version_errors, version_errors
-from statefulset.chaos.logs import ReaderLog
+from raftsafe.dev.chaos import lags
+from raftsafe.dev.chaos.history import Ack, final_version_errors, version_errors
+from raftsafe.dev.chaos.logs import ReaderLog
 
 SLOW: Final = 10.0
 """Seconds without a write, or until a file was in place, that are named."""

@@ -8,9 +8,9 @@ import sys
 from collections.abc import Mapping
 from typing import Any, Final
 
-from statefulset.chaos import reader
-from statefulset.chaos.logs import ReaderLog, json_lines, reader_logs
-from statefulset.dev.processes import bound
+from raftsafe.dev.chaos import reader
+from raftsafe.dev.chaos.logs import ReaderLog, json_lines, reader_logs
+from raftsafe.dev.processes import bound
 
 from ...waiting import poll
 from . import load

@@ -14,7 +14,7 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 
-from statefulset.injector.pods import FILES_DIRECTORY, VOLUME
+from raftsafe.control.injector.pods import FILES_DIRECTORY, VOLUME
 
 from ... import waiting
 from ..integrations.programs import PATIENCE, ROOT, shell

@@ -13,8 +13,8 @@ from urllib.parse import urlsplit
 
 import httpx
 
-from statefulset.installation import CONTROL
-from statefulset.kube.api import utc_now
+from raftsafe.install.installation import CONTROL
+from raftsafe.kube.api import utc_now
 
 from ...fakes.relay import relay
 from ..integrations.kubelet import forward, tls_server

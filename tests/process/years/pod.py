@@ -19,11 +19,11 @@ from urllib.parse import urlsplit
 import httpx
 import jwt
 
-from statefulset import installation
-from statefulset.dev.processes import bound
-from statefulset.injector.pods import INIT
-from statefulset.kube.api import utc_now
-from statefulset.kube.endpoint import ACCOUNT
+from raftsafe.control.injector.pods import INIT
+from raftsafe.dev.processes import bound
+from raftsafe.install import installation
+from raftsafe.kube.api import utc_now
+from raftsafe.kube.endpoint import ACCOUNT
 
 from ...fakes.reserved_port import reserved_port
 from ..integrations.programs import HOST, PATH

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from statefulset import manifests
-from statefulset.injector.pods import SIDECAR
+from raftsafe.control.injector.pods import SIDECAR
+from raftsafe.install import manifests
 
 from .cluster import PODS, RUNNING, commands
 

@@ -7,7 +7,7 @@ import itertools
 import pytest
 import trustme
 
-from statefulset.installation import CONTROL
+from raftsafe.install.installation import CONTROL
 
 from .cluster import MINUTE, RUNNING, commands, until
 from .host import MEMBERS

@@ -10,7 +10,7 @@ import httpx
 import pytest
 import requests
 
-from node.api import stall_detector
+from raftsafe.node.api import stall_detector
 
 from ...fakes.admin_api import Server
 from ..node.api.rig import TOKEN, Tls

@@ -23,8 +23,8 @@ from schemathesis.specs.openapi.checks import (
     response_schema_conformance,
 )
 
-from node.api.openapi import document
-from sidecar.settings import duration
+from raftsafe.node.api.openapi import document
+from raftsafe.sidecar.settings import duration
 
 DOCUMENT = document()
 EXAMPLES = int(os.environ.get("SAFE_API_EXAMPLES", "60"))

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.link.schedule import Route
-from sidecar.settings.environment import Node
-from sidecar.wire import messages as m
+from raftsafe.sidecar.link.schedule import Route
+from raftsafe.sidecar.settings.environment import Node
+from raftsafe.sidecar.wire import messages as m
 
 from ...bench.generator.conversation import StreamEnded, Totals
 from ...bench.generator.pod import Pod

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
-from sidecar.wire import messages as m
-from sidecar.wire.protocol import ServerProtocol
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.protocol import ServerProtocol
 
 from ...bench.generator.conversation import StreamEnded, Totals
 from ...bench.generator.etcd_protocol import EtcdProtocol, field

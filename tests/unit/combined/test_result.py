@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from statefulset.chaos.history import Ack
+from raftsafe.dev.chaos.history import Ack
 
 from ...e2e.combined.plan import Pair
 from ...e2e.combined.result import Result, count_lost, table

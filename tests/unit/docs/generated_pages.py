@@ -13,11 +13,11 @@ from types import SimpleNamespace
 import yaml
 from prometheus_client.core import Metric
 
-from node.api.metrics import AUTHORITIES, DELIVERY_GAUGES, Metrics
-from node.store import quotas
-from statefulset import manifests
-from statefulset.chart.schema import SCHEMA
-from statefulset.chart.write import write
+from raftsafe.install import manifests
+from raftsafe.install.chart.schema import SCHEMA
+from raftsafe.install.chart.write import write
+from raftsafe.node.api.metrics import AUTHORITIES, DELIVERY_GAUGES, Metrics
+from raftsafe.node.store import quotas
 
 from ..node.api.rig import Node
 
@@ -31,7 +31,7 @@ LABEL_VALUES = {"what": DELIVERY_GAUGES, "certificate": ("node", *AUTHORITIES)}
 HELM_VALUES = """\
 # Helm values
 
-<!-- Generated from statefulset/chart/values.yaml. Edit that, and run: {command} -->
+<!-- Generated from statefulset/raftsafe/install/chart/values.yaml. Edit that, and run: {command} -->
 
 These are the values of the store's own [chart](../operating.md#with-helm). The options of `safe install --chart` change
 their defaults. The chart rejects unknown keys, but accepts `global` and `enabled` for a parent chart.
@@ -108,7 +108,7 @@ READINGS = {
 ALL_METRICS = """\
 # All metrics
 
-<!-- Generated from node/api/metrics.py and the alert rules. Edit those, and run: {command} -->
+<!-- Generated from node/raftsafe/node/api/metrics.py and the alert rules. Edit those, and run: {command} -->
 
 Each store node serves these metrics. [Metrics](../reference/metrics.md) says which of them are worth a graph, and how
 to read those. If a description starts with "whether", the metric is 1 for yes and 0 for no. The `raftsafe_kms_` metrics

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from statefulset import VERSION
+from raftsafe.version import VERSION
 
 from ...fakes import pod_security
 

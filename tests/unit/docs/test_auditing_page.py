@@ -44,9 +44,9 @@ def test_page_explains_every_module_that_may_decrypt():
 
 
 def test_reading_order_has_every_module_of_the_applier():
-    modules = {str(path.relative_to(ROOT)) for path in (ROOT / "statefulset/applier").glob("*.py")}
+    modules = {str(path.relative_to(ROOT)) for path in (ROOT / "statefulset/raftsafe/applier").glob("*.py")}
     listed = set(re.findall(r"`([\w/]+\.py)`", section("Reading order")))
-    assert modules - listed == {"statefulset/applier/__init__.py"}
+    assert modules - listed == {"statefulset/raftsafe/applier/__init__.py"}
 
 
 def test_architecture_names_every_source_of_randomness_in_a_store_node():
@@ -58,5 +58,5 @@ def test_architecture_names_every_source_of_randomness_in_a_store_node():
     drawing = [
         path.relative_to(ROOT) for path in (ROOT / "node").rglob("*.py") if draws.search(path.read_text("utf-8"))
     ]
-    assert Path("node/model/patterns.py") in drawing
+    assert Path("node/raftsafe/model/patterns.py") in drawing
     assert [path for path in drawing if f"`{path}`" not in claim and f"`{path.parent}`" not in claim] == []

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import re
 
-from node.store.levels import RELEASES
-from statefulset import VERSION
+from raftsafe.node.store.levels import RELEASES
+from raftsafe.version import VERSION
 
 from .manual import ROOT, wrong_links
 

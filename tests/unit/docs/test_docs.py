@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from node.store.levels import RELEASES
-from statefulset import VERSION
+from raftsafe.node.store.levels import RELEASES
+from raftsafe.version import VERSION
 
 from .manual import (
     FENCE,
@@ -97,7 +97,7 @@ def test_every_large_folder_has_a_map_of_files_that_exist() -> None:
         path.parent for top in ("node", "sidecar", "statefulset") for path in (ROOT / top).glob("*/**/__init__.py")
     ]
     large = [folder for folder in folders if len(list(folder.glob("*.py"))) >= 20]
-    assert ROOT / "node/raft" in large
+    assert ROOT / "node/raftsafe/node/raft" in large
     for folder in large:
         rows = re.findall(r"^ *\w+(?:\.py|/)  .*", (folder / "__init__.py").read_text("utf-8"), re.MULTILINE)
         named = re.findall(r"(?<![\w/])\w+\.py", "\n".join(rows))

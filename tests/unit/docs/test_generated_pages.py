@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from statefulset.chart.schema import SCHEMA
+from raftsafe.install.chart.schema import SCHEMA
 
 from .generated_pages import COMMAND, DOCS, PAGES, READINGS, WORKLOADS, commented_keys, exported_name, families
 

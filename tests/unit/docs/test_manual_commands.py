@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 import pytest
 
-from statefulset.cli import group, spellings
+from raftsafe.cli import group, spellings
 
 from .manual import FENCE, PAGES, ROOT
 

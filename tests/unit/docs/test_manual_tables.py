@@ -8,20 +8,20 @@ from types import ModuleType
 
 import pytest
 
-from sidecar.settings import _route
-from sidecar.settings import environment as of_sidecar
-from sidecar.wire import reasons
-from statefulset.cli import group
-from statefulset.client import connection, discovery
-from statefulset.controller import settings as of_control
-from statefulset.controller import trouble
-from statefulset.controller.safesecrets import secrets
-from statefulset.doctor import findings
-from statefulset.doctor.moves import checks
-from statefulset.identity import start
-from statefulset.injector.annotations import KNOWN
+from raftsafe.cli import group
+from raftsafe.cli.doctor import findings
+from raftsafe.cli.doctor.moves import checks
+from raftsafe.client import connection, discovery
+from raftsafe.control.controller import settings as of_control
+from raftsafe.control.controller import trouble
+from raftsafe.control.controller.safesecrets import secrets
+from raftsafe.control.identity import start
+from raftsafe.control.injector.annotations import KNOWN
+from raftsafe.sidecar.settings import environment as of_sidecar
+from raftsafe.sidecar.settings import route
+from raftsafe.sidecar.wire import reasons
 
-from ..statefulset.doctor import healthy
+from ..cli.doctor import healthy
 
 DOCS = Path(__file__).parents[3] / "docs"
 VARIABLE = re.compile("SAFE_[A-Z_]*[A-Z]")
@@ -51,7 +51,7 @@ def text(module: ModuleType) -> str:
 @pytest.mark.parametrize(
     ("title", "sources"),
     [
-        ("Sidecar", [of_sidecar, _route]),
+        ("Sidecar", [of_sidecar, route]),
         ("safe-control", [of_control, start]),
         ("Command line", [connection, discovery, group]),
     ],

@@ -6,7 +6,7 @@ import re
 
 import msgspec
 
-from node.model import requests
+from raftsafe.model.api import requests
 
 from .manual import ROOT
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from statefulset.kube.errors import UnavailableError
+from raftsafe.kube.errors import UnavailableError
 
 from ...e2e import ahead, driver, storage
 from ...e2e.documents import APP, IMAGES, STORE, installation

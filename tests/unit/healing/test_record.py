@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from statefulset.chaos.history import Ack
+from raftsafe.dev.chaos.history import Ack
 
 from ...e2e.healing.record import Record, table
 

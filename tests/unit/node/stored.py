@@ -13,18 +13,18 @@ from typing import Any
 
 import msgpack
 
-from node.crypto import identity
-from node.crypto.envelope import FileKeys
-from node.crypto.keyring import Keyring
-from node.crypto.rings import ROOT
-from node.crypto.rootkey import RootKey
-from node.raft.files import Folder
-from node.raft.membership import Config
-from node.raft.snapshot import SnapshotFolder
-from node.raft.wal import Wal
-from node.store.columns import Stored, columns
-from node.store.levels import NEWEST
-from node.store.store import Store
+from raftsafe.node.crypto import identity
+from raftsafe.node.crypto.envelope import FileKeys
+from raftsafe.node.crypto.keyring import Keyring
+from raftsafe.node.crypto.rings import ROOT
+from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.raft.files import Folder
+from raftsafe.node.raft.membership import Config
+from raftsafe.node.raft.snapshot import SnapshotFolder
+from raftsafe.node.raft.wal import Wal
+from raftsafe.node.store.columns import Stored, columns
+from raftsafe.node.store.levels import NEWEST
+from raftsafe.node.store.store import Store
 
 VECTORS = Path(__file__).parents[2] / "vectors"
 COMMAND, MEMBERSHIP = b"\0", b"\2"

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from node import app
+from raftsafe.node import app
 
 HOUR = 3_600_000
 

@@ -10,12 +10,12 @@ import pytest
 @pytest.mark.parametrize(
     ("module", "name"),
     [
-        ("node.api.middleware", "node.admin"),
-        ("node.delivery.greeter", "node.delivery.server"),
-        ("node.delivery.heartbeat", "node.delivery.heartbeat"),
-        ("node.delivery.hub_runner", "node.delivery.server"),
-        ("node.delivery.server", "node.delivery.server"),
-        ("node.listener.acceptor", "node.door.acceptor"),
+        ("raftsafe.node.api.middleware", "node.admin"),
+        ("raftsafe.node.delivery.greeter", "raftsafe.node.delivery.server"),
+        ("raftsafe.node.delivery.heartbeat", "raftsafe.node.delivery.heartbeat"),
+        ("raftsafe.node.delivery.hub_runner", "raftsafe.node.delivery.server"),
+        ("raftsafe.node.delivery.server", "raftsafe.node.delivery.server"),
+        ("raftsafe.node.base.listener.acceptor", "node.door.acceptor"),
     ],
 )
 def test_a_log_line_keeps_its_name(module, name):

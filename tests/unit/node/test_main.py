@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from node import __main__ as program
-from node.errors import Fatal
+from raftsafe.model.errors import Fatal
+from raftsafe.node import __main__ as program
 
 from ...fakes.namespaces import unshare
 from ...fakes.reserved_port import reserved_port
@@ -29,7 +29,7 @@ def run(*arguments: str, within: tuple[str, ...] = (), **env: str) -> subprocess
     """`within`: the command that starts it, as `setpriv` does."""
     clean = {key: value for key, value in os.environ.items() if not key.startswith("SAFE_")}
     return subprocess.run(
-        [*within, sys.executable, "-m", "node", *arguments],
+        [*within, sys.executable, "-m", "raftsafe.node", *arguments],
         env={**clean, **env},
         capture_output=True,
         text=True,
@@ -118,7 +118,7 @@ def test_stop_signal_while_waiting_for_the_volume_exits(env: dict[str, str], tmp
     clean = {key: value for key, value in os.environ.items() if not key.startswith("SAFE_")}
     with (tmp_path / "data" / "lock").open("wb") as held:
         fcntl.flock(held, fcntl.LOCK_EX)
-        command = [sys.executable, "-m", "node"]
+        command = [sys.executable, "-m", "raftsafe.node"]
         node = subprocess.Popen(command, env={**clean, **env}, stderr=subprocess.PIPE, text=True)
         try:
             assert node.stderr is not None
@@ -139,7 +139,7 @@ def test_node_raises_its_open_file_limit() -> None:
 import resource
 most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
 resource.setrlimit(resource.RLIMIT_NOFILE, (64, most))
-from node.__main__ import open_files
+from raftsafe.node.__main__ import open_files
 assert open_files() == most
 assert resource.getrlimit(resource.RLIMIT_NOFILE) == (most, most)
 """
@@ -148,7 +148,7 @@ assert resource.getrlimit(resource.RLIMIT_NOFILE) == (most, most)
 
 def test_a_missing_package_is_one_line(tmp_path: Path) -> None:
     for package, arguments in (("aiohttp", []), ("cryptography", ["init-identity", str(tmp_path / "identity")])):
-        script = f"import sys; sys.modules[{package!r}] = None; sys.argv[1:] = {arguments}; from node.__main__ import main; main()"
+        script = f"import sys; sys.modules[{package!r}] = None; sys.argv[1:] = {arguments}; from raftsafe.node.__main__ import main; main()"
         done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=60, check=False)
         assert done.returncode == 1
         assert done.stderr.endswith(f"safe-node: the {package} package is missing; install raftsafe[node]\n")
@@ -178,7 +178,7 @@ def test_unwritable_audit_file_is_reported_in_one_line(env: dict[str, str], tmp_
 def test_sigterm_is_handled_from_the_start_as_pid_1() -> None:
     """The kernel keeps signals from such a process for which it has no handler (pid_namespaces(7))."""
     space = unshare("--pid", "--fork", "--kill-child")
-    command = [*space, sys.executable, "-m", "node", "serving-certificate"]  # it waits for its standard input
+    command = [*space, sys.executable, "-m", "raftsafe.node", "serving-certificate"]  # it waits for its standard input
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as outer:
         deadline = time.monotonic() + 30
         while outer.poll() is None and time.monotonic() < deadline:
@@ -194,7 +194,7 @@ def test_memory_freed_by_one_thread_is_reused_by_another() -> None:
     """As when a state that one thread has loaded is replaced, value by value, by another."""
     program = """
 import resource, threading
-from node.__main__ import share_heap
+from raftsafe.node.__main__ import share_heap
 share_heap()
 state = []
 loader = threading.Thread(target=lambda: state.extend(b"x" * (10_000 + n % 2) for n in range(10_000)))

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from node import settings
-from node.errors import Fatal
-from node.settings import Address, Settings, load, own_issuer
+from raftsafe.model.errors import Fatal
+from raftsafe.node import settings
+from raftsafe.node.settings import Address, Settings, load, own_issuer
 
 from .environment import GOOD
 

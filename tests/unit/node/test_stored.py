@@ -22,13 +22,14 @@ import httpx
 import msgpack
 import pytest
 
+from raftsafe.model.levels import Level
+
 # All that this file knows of the product's modules.
-from node.crypto import encrypted_identity, identity
-from node.model.levels import Level
-from node.store.command_bytes import decode, encode
-from node.store.levels import NEWEST, RELEASES
-from node.store.records import Limits
-from node.store.store import Store
+from raftsafe.node.crypto import encrypted_identity, identity
+from raftsafe.node.store.command_bytes import decode, encode
+from raftsafe.node.store.levels import NEWEST, RELEASES
+from raftsafe.node.store.records import Limits
+from raftsafe.node.store.store import Store
 
 from ...waiting import poll, until
 from .stored import SESSION, VECTORS, Opened, digest, rows, vector

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.model.attributes import KEPT, NONE, Attributes
+from raftsafe.model.attributes import KEPT, NONE, Attributes
 
 
 @pytest.mark.parametrize(

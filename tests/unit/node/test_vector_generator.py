@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from node.store.levels import NEWEST
+from raftsafe.node.store.levels import NEWEST
 
 from ...vectors import generate
 from .stored import vector

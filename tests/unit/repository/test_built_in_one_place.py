@@ -19,18 +19,18 @@ CLIENT = re.compile(r"(api|session)\.(get|items|rows|create|create_on|replace|pa
 COMMAND = re.compile(r"(?:^|`|: )(?:kubectl|helm|docker|crane) [^`;]*")
 QUOTED = re.compile(r"shell\.(names|quoted)\(.*|facts\.namespace|[A-Z_]+")
 OWN_OBJECTS = (
-    "node/keys/",
-    "statefulset/chaos/",
-    "statefulset/cli/commands/install.py",
-    "statefulset/cli/commands/versions.py",
-    "statefulset/client/tunnel.py",
-    "statefulset/controller/replacement/",
-    "statefulset/dev/",
-    "statefulset/doctor/checks/capacity.py",
-    "statefulset/doctor/commands.py",
-    "statefulset/doctor/checks/machines.py",
-    "statefulset/identity/",
-    "statefulset/release/",
+    "node/raftsafe/node/keys/",
+    "statefulset/raftsafe/dev/chaos/",
+    "statefulset/raftsafe/cli/commands/install.py",
+    "statefulset/raftsafe/cli/commands/versions.py",
+    "statefulset/raftsafe/client/tunnel.py",
+    "statefulset/raftsafe/control/controller/replacement/",
+    "statefulset/raftsafe/dev/",
+    "statefulset/raftsafe/cli/doctor/checks/capacity.py",
+    "statefulset/raftsafe/cli/doctor/commands.py",
+    "statefulset/raftsafe/cli/doctor/checks/machines.py",
+    "statefulset/raftsafe/control/identity/",
+    "statefulset/raftsafe/install/release/",
 )
 """Their commands name only the installation's own objects, Kubernetes nodes and what the user has typed."""
 
@@ -99,12 +99,12 @@ def test_an_unquoted_name_is_recognized():
 @pytest.mark.extended
 def test_paths_and_selectors_come_from_the_builder():
     words = r"/api|/namespaces|Selector|(api|session)\.|=(\{|\" \+)"
-    parsing_paths = ("statefulset/dev/reviews.py", "statefulset/kube/_status.py")
-    found = places_where(is_by_hand, words, ("node/model/kube_paths.py", *parsing_paths))
-    assert not found, f"use node/model/kube_paths.py in {found}"
+    parsing_paths = ("statefulset/raftsafe/dev/reviews.py", "statefulset/raftsafe/kube/status.py")
+    found = places_where(is_by_hand, words, ("node/raftsafe/model/kube/kube_paths.py", *parsing_paths))
+    assert not found, f"use node/raftsafe/model/kube/kube_paths.py in {found}"
 
 
 @pytest.mark.extended
 def test_names_in_suggested_commands_are_quoted():
-    found = places_where(is_unquoted, "kubectl|helm|docker|crane|shlex", ("node/model/shell.py", *OWN_OBJECTS))
-    assert not found, f"use node/model/shell.py in {found}"
+    found = places_where(is_unquoted, "kubectl|helm|docker|crane|shlex", ("node/raftsafe/model/shell.py", *OWN_OBJECTS))
+    assert not found, f"use node/raftsafe/model/shell.py in {found}"

@@ -9,14 +9,17 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from node.crypto import certs
-from statefulset import manifests
-from statefulset.injector.admission import review
-from statefulset.injector.patch import InjectorSettings
+from raftsafe.control.injector.admission import review
+from raftsafe.control.injector.patch import InjectorSettings
+from raftsafe.install import manifests
+from raftsafe.node.crypto import certs
 
 ROOT = Path(__file__).parents[3]
 ISSUING_CALLS = {"issue", "issue_cert", "new_authority", "extended_authority", "not_valid_after"}
-PRIMITIVES = {"node/crypto/certs.py:_certificate_builder", "node/crypto/certs.py:extended_authority"}
+PRIMITIVES = {
+    "node/raftsafe/node/crypto/certs.py:_certificate_builder",
+    "node/raftsafe/node/crypto/certs.py:extended_authority",
+}
 """These set the dates for others. The docstring lists what uses them."""
 
 
@@ -24,7 +27,7 @@ def issuers() -> Iterator[str]:
     """Yield each top-level function or class that makes a certificate. `safe dev` is not part of an installation."""
     for path in (path for top in ("node", "sidecar", "statefulset") for path in (ROOT / top).rglob("*.py")):
         name, text = path.relative_to(ROOT).as_posix(), path.read_text("utf-8")
-        if name.startswith("statefulset/dev/") or not any(f"{call}(" in text for call in ISSUING_CALLS):
+        if name.startswith("statefulset/raftsafe/dev/") or not any(f"{call}(" in text for call in ISSUING_CALLS):
             continue
         for definition in ast.parse(text).body:
             called = (node.func for node in ast.walk(definition) if isinstance(node, ast.Call))

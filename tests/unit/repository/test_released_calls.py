@@ -6,16 +6,16 @@ import inspect
 
 import pytest
 
-from node.api.restore import Restorer
-from node.canaries.progress import Admission
-from node.canaries.report import PROBLEM_RANK, EligiblePod
-from node.canaries.startup import StartupStage
-from node.canaries.trial import Trial
-from node.delivery.subscriber import Send, Subscriber, Subscription
-from node.model import pods
-from node.store.canary import Wave
-from node.store.rules import Fate, Row
-from statefulset.cli.advice.canary_advice import Advice
+from raftsafe.cli.advice.canary_advice import Advice
+from raftsafe.model.kube import pods
+from raftsafe.node.api.restore import Restorer
+from raftsafe.node.canaries.progress import Admission
+from raftsafe.node.canaries.report import PROBLEM_RANK, EligiblePod
+from raftsafe.node.canaries.startup import StartupStage
+from raftsafe.node.canaries.trial import Trial
+from raftsafe.node.delivery.subscriber import Send, Subscriber, Subscription
+from raftsafe.node.store.canary import Wave
+from raftsafe.node.store.rules import Fate, Row
 
 from ..node.canaries.cluster import Cluster
 

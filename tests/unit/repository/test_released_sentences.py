@@ -9,7 +9,7 @@ import subprocess
 
 import pytest
 
-from sidecar.wire import _sentences as s
+from raftsafe.sidecar.wire import sentences as s
 
 from ...process.upgrade import builds
 
@@ -17,32 +17,34 @@ pytestmark = pytest.mark.extended
 
 ENTRIES = {name: value for name, value in (vars(s) | vars(s.NotifyWords)).items() if name.isupper()}
 LAST_RELEASE = {
-    "node/errors.py": [s.NO_ANSWER, s.PAST_DEADLINE],
-    "node/api/problems.py": [s.WITH_SAFE],
-    "node/canaries/progress.py": [f" {s.NOT_REPORTED} healthy within "],
-    "node/model/answers.py": [s.BLAMED_POD_PATTERN, s.NOTIFY_DETAIL],
-    "node/model/basic.py": [s.WHY_NOT_KEPT],
-    "node/model/requests.py": [s.NUMBERED],
-    "node/raft/proposals.py": [s.NO_ROOM_PREFIX],
-    "sidecar/settings/notify_rule.py": [s.RESTART_DUE],
-    "sidecar/settings/render_rules.py": [s.NOT_IN_PLACE],
-    "sidecar/wire/reasons.py": [words for name, words in vars(s.NotifyWords).items() if name.isupper()],
-    "statefulset/client/attributes.py": [s.LOCAL_READ],
-    "statefulset/client/canaries.py": [s.UNDONE_BY],
+    "node/raftsafe/model/errors.py": [s.NO_ANSWER, s.PAST_DEADLINE],
+    "node/raftsafe/node/api/problems.py": [s.WITH_SAFE],
+    "node/raftsafe/node/canaries/progress.py": [f" {s.NOT_REPORTED} healthy within "],
+    "node/raftsafe/model/api/answers.py": [s.BLAMED_POD_PATTERN, s.NOTIFY_DETAIL],
+    "node/raftsafe/model/basic.py": [s.WHY_NOT_KEPT],
+    "node/raftsafe/model/api/requests.py": [s.NUMBERED],
+    "node/raftsafe/node/raft/proposals.py": [s.NO_ROOM_PREFIX],
+    "sidecar/raftsafe/sidecar/settings/notify_rule.py": [s.RESTART_DUE],
+    "sidecar/raftsafe/sidecar/settings/render_rules.py": [s.NOT_IN_PLACE],
+    "sidecar/raftsafe/sidecar/wire/reasons.py": [
+        words for name, words in vars(s.NotifyWords).items() if name.isupper()
+    ],
+    "statefulset/raftsafe/client/attributes.py": [s.LOCAL_READ],
+    "statefulset/raftsafe/client/canaries.py": [s.UNDONE_BY],
     "statefulset/client/crashes.py": [s.CRASH_PATTERN],
-    "statefulset/client/errors.py": [
+    "statefulset/raftsafe/client/errors.py": [
         *(s.NO_ROUTE, s.UNKNOWN_QUERY, f"the body {s.UNKNOWN_KEY}", s.UNKNOWN_NESTED_KEY, s.DECIDE_ANEW),
         *(s.OLD_UNKNOWN_NESTED_KEY, *s.OLD_LEVEL_TOO_LOW, *s.OLD_VAGUE_LEVEL),
     ],
-    "statefulset/controller/api_access.py": [s.TOKEN_REJECTED, s.SERVER_UNTRUSTED],
-    "statefulset/controller/replacement/decide.py": [s.CORDONED],
+    "statefulset/raftsafe/control/controller/api_access.py": [s.TOKEN_REJECTED, s.SERVER_UNTRUSTED],
+    "statefulset/raftsafe/control/controller/replacement/decide.py": [s.CORDONED],
     "statefulset/controller/secrets.py": [s.WARNING],
-    "statefulset/dev/check/plaintext.py": [s.NOT_IN_MEMORY],
+    "statefulset/raftsafe/dev/check/plaintext.py": [s.NOT_IN_MEMORY],
     "statefulset/doctor/dns.py": [s.UNRESOLVED],
     "statefulset/doctor/installation.py": [s.CANNOT_CHECK + s.RETURNED_401],
-    "statefulset/doctor/moves/verdicts.py": [s.DENIAL, s.MORE_WARNINGS],
+    "statefulset/raftsafe/cli/doctor/moves/verdicts.py": [s.DENIAL, s.MORE_WARNINGS],
     "statefulset/doctor/workloads.py": [s.TIMED_OUT],
-    "statefulset/kube/pod_status.py": [s.NODE_ERROR, s.HINT, s.LAST_AUDIT_LINES],
+    "statefulset/raftsafe/kube/pod_status.py": [s.NODE_ERROR, s.HINT, s.LAST_AUDIT_LINES],
 }
 """Whole string literals of 0.7.0, by file."""
 
@@ -99,5 +101,5 @@ def test_no_other_file_spells_a_sentence() -> None:
         docstrings = {node.value for node in ast.walk(tree) if isinstance(node, ast.Expr)}
         texts = [str(n.value) for n in ast.walk(tree) if isinstance(n, ast.Constant) and n not in docstrings]
         copies |= {(path, words) for words in sentences for text in texts if words in text}
-    assert sentences == {words for path, words in copies if path == "sidecar/wire/_sentences.py"}
-    assert {each for each in copies if each[0] != "sidecar/wire/_sentences.py"} == set()
+    assert sentences == {words for path, words in copies if path == "sidecar/raftsafe/sidecar/wire/sentences.py"}
+    assert {each for each in copies if each[0] != "sidecar/raftsafe/sidecar/wire/sentences.py"} == set()

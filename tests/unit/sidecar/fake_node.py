@@ -15,9 +15,9 @@ from collections.abc import Mapping
 
 import trustme
 
-from sidecar.wire import messages as m
-from sidecar.wire.frames import ProtocolError
-from sidecar.wire.protocol import ServerProtocol, State, negotiate
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import ProtocolError
+from raftsafe.sidecar.wire.protocol import ServerProtocol, State, negotiate
 
 
 def make_token(namespace: str = "shop", account: str = "web", lifetime: float = 3600.0, mark: str = "") -> str:

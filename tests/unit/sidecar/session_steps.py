@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from sidecar.actions import Send
-from sidecar.files.inventory import FilesUpdate, SavedState
-from sidecar.link.schedule import Route
-from sidecar.session import Session
-from sidecar.settings.environment import Node, Settings
-from sidecar.wire import messages as m
+from raftsafe.sidecar.actions import Send
+from raftsafe.sidecar.files.inventory import FilesUpdate, SavedState
+from raftsafe.sidecar.link.schedule import Route
+from raftsafe.sidecar.session import Session
+from raftsafe.sidecar.settings.environment import Node, Settings
+from raftsafe.sidecar.wire import messages as m
 
 NODES = tuple(Node(f"safe-{n}", 8400) for n in range(3))
 ROUTES = [Route(node, f"10.0.0.{n}") for n, node in enumerate(NODES)]

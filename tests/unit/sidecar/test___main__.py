@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from sidecar.__main__ import run
-from sidecar.files import manifest as mf
-from sidecar.files.generations import Generations
-from sidecar.files.inventory import FilesUpdate
-from sidecar.files.manifest import Manifest
+from raftsafe.sidecar.__main__ import run
+from raftsafe.sidecar.files import manifest as mf
+from raftsafe.sidecar.files.generations import Generations
+from raftsafe.sidecar.files.inventory import FilesUpdate
+from raftsafe.sidecar.files.manifest import Manifest
 
-SHELL = Path(__file__).parents[3] / "statefulset" / "images" / "safe-sidecar"
+SHELL = Path(__file__).parents[3] / "statefulset/raftsafe/install/images/safe-sidecar"
 
 
 def test_help_and_invalid_arguments_print_the_usage(capsys):
@@ -47,7 +47,7 @@ def test_check_fails_before_any_files_exist(tmp_path, capsys):
     assert "not in place yet" in capsys.readouterr().err
 
 
-@pytest.fixture(params=[[str(SHELL)], [sys.executable, "-m", "sidecar"]], ids=["shell", "python"])
+@pytest.fixture(params=[[str(SHELL)], [sys.executable, "-m", "raftsafe.sidecar"]], ids=["shell", "python"])
 def check(request, memory):
     """`safe-sidecar check` as the image has it, and as the package does: (exit code, what it says)."""
 
@@ -85,8 +85,8 @@ def test_check_waits_for_the_configured_time(check, memory):
 
 def test_check_imports_neither_tls_nor_an_event_loop():
     code = (
-        "import sys\nfrom sidecar.__main__ import run\nrun(['check'], {'SAFE_TARGET': '/nowhere'})\n"
-        "print({'ssl', 'asyncio', 'uvloop', 'ctypes', 'sidecar.client'} & set(sys.modules))"
+        "import sys\nfrom raftsafe.sidecar.__main__ import run\nrun(['check'], {'SAFE_TARGET': '/nowhere'})\n"
+        "print({'ssl', 'asyncio', 'uvloop', 'ctypes', 'raftsafe.sidecar.client'} & set(sys.modules))"
     )
     result = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True, text=True)
     assert result.stdout == "set()\n"

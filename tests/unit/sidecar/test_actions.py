@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar import actions
-from sidecar.files.inventory import FilesUpdate
-from sidecar.wire import messages as m
+from raftsafe.sidecar import actions
+from raftsafe.sidecar.files.inventory import FilesUpdate
+from raftsafe.sidecar.wire import messages as m
 
 
 def test_actions_compare_by_value():

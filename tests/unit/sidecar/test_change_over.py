@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.actions import Close, CloseCandidate, DialCandidate, GreetCandidate, Send, SwitchToCandidate
-from sidecar.files.inventory import FilesUpdate
-from sidecar.link import health
-from sidecar.link.schedule import dial_order
-from sidecar.wire import messages as m
+from raftsafe.sidecar.actions import Close, CloseCandidate, DialCandidate, GreetCandidate, Send, SwitchToCandidate
+from raftsafe.sidecar.files.inventory import FilesUpdate
+from raftsafe.sidecar.link import health
+from raftsafe.sidecar.link.schedule import dial_order
+from raftsafe.sidecar.wire import messages as m
 
 from .session_steps import CHANCE, ROUTE, ROUTES, deliver, live, made, of, secret, sync
 

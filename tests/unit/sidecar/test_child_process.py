@@ -11,8 +11,8 @@ import sys
 import msgpack
 import pytest
 
-from sidecar import child_process
-from sidecar.child_process import ChildError
+from raftsafe.sidecar import child_process
+from raftsafe.sidecar.child_process import ChildError
 
 from ...waiting import eventually
 
@@ -86,8 +86,8 @@ LOOP = "{% for name, fields in secrets | dictsort %}{{ name }}={{ fields.value }
 @pytest.mark.parametrize(
     ("module", "request_"),
     [
-        ("sidecar.render.template", ["shop", FIFTY, [["f", LOOP, list(FIFTY)]], []]),
-        ("sidecar.notify.send", ["POST", "http://127.0.0.1:1/", 1.0]),
+        ("raftsafe.sidecar.render.template", ["shop", FIFTY, [["f", LOOP, list(FIFTY)]], []]),
+        ("raftsafe.sidecar.notify.send", ["POST", "http://127.0.0.1:1/", 1.0]),
     ],
 )
 def test_child_process_fits_the_memory_budget(module, request_, tmp_path):

@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from sidecar.file_writer import FileWriter
-from sidecar.files.inventory import FilesUpdate
-from sidecar.settings import replacement
-from sidecar.settings.environment import load
-from sidecar.settings.replacement import Item, Replacement, VariableSource, Volume, VolumeSource
-from sidecar.wire.messages import Secret
+from raftsafe.sidecar.file_writer import FileWriter
+from raftsafe.sidecar.files.inventory import FilesUpdate
+from raftsafe.sidecar.settings import replacement
+from raftsafe.sidecar.settings.environment import load
+from raftsafe.sidecar.settings.replacement import Item, Replacement, VariableSource, Volume, VolumeSource
+from raftsafe.sidecar.wire.messages import Secret
 
 DB, OTHER = "shop/db", "shop/other"
 IDLE = {"host": b"db", "password.previous": b"a", "password": b"a", "password.next": b"a"}

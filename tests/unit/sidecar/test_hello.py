@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.files.inventory import SavedState
-from sidecar.session import Session
-from sidecar.settings import environment
+from raftsafe.sidecar.files.inventory import SavedState
+from raftsafe.sidecar.session import Session
+from raftsafe.sidecar.settings import environment
 
 from .session_steps import ROUTE
 

@@ -6,11 +6,11 @@ import itertools
 
 import pytest
 
-from sidecar._hold.decide import Failures, Trial, trial_of
-from sidecar.files.generations import Generations
-from sidecar.files.inventory import FilesUpdate
-from sidecar.files.manifest import Manifest, SecretEntry
-from sidecar.wire import messages as m
+from raftsafe.sidecar.files.generations import Generations
+from raftsafe.sidecar.files.inventory import FilesUpdate
+from raftsafe.sidecar.files.manifest import Manifest, SecretEntry
+from raftsafe.sidecar.hold.decide import Failures, Trial, trial_of
+from raftsafe.sidecar.wire import messages as m
 
 KEY = "shop/key"
 REFUSED = "GET http://127.0.0.1/: connection refused"

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar import init_run
-from sidecar.files.inventory import Inventory, SavedState
-from sidecar.files.schedule import WriteSchedule
-from sidecar.wire import messages as m
+from raftsafe.sidecar import init_run
+from raftsafe.sidecar.files.inventory import Inventory, SavedState
+from raftsafe.sidecar.files.schedule import WriteSchedule
+from raftsafe.sidecar.wire import messages as m
 
 
 @pytest.mark.parametrize("wanted", [(), ("shop/db",)])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from sidecar.log import counted, log
+from raftsafe.sidecar.log import counted, log
 
 
 def test_each_event_is_logged_as_one_line(capsys):

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from sidecar import memory
+from raftsafe.sidecar import memory
 
 PYTHON, SPACED = "/usr/bin/python3", "/usr/lib/lib with space.so"
 
@@ -91,8 +91,8 @@ def test_swap_is_detected(tmp_path):
 
 def test_sidecar_warns_if_swap_is_on(tmp_path):
     code = (
-        "import sys\nfrom sidecar import memory, __main__ as program\nfrom sidecar.files import volume\n"
-        "from sidecar.settings import _swap\n_swap.SWAPS = sys.argv[1]\n_swap.CGROUP = '/nonexistent'\n"
+        "import sys\nfrom sidecar import memory, __main__ as program\nfrom raftsafe.sidecar.files import volume\n"
+        "from raftsafe.sidecar.settings import _swap\n_swap.SWAPS = sys.argv[1]\n_swap.CGROUP = '/nonexistent'\n"
         "sys.exit(program.run(['run'], {'SAFE_NODES': 'localhost:1', 'SAFE_CA_FILE': '/x', 'SAFE_TOKEN_FILE': '/x',"
         " 'SAFE_TARGET': sys.argv[2]}))"
     )

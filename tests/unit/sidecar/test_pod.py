@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from sidecar.wire import messages as m
+from raftsafe.sidecar.wire import messages as m
 
 from ...fakes.namespaces import unshare
 

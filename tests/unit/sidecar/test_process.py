@@ -14,8 +14,8 @@ from pathlib import Path
 import msgpack
 import pytest
 
-from sidecar.wire import messages as m
-from statefulset.dev.check.plaintext import MAX_SIDECAR_KIB, resident_kib
+from raftsafe.dev.check.plaintext import MAX_SIDECAR_KIB, resident_kib
+from raftsafe.sidecar.wire import messages as m
 
 pytestmark = pytest.mark.slow
 

@@ -11,8 +11,8 @@ import subprocess
 import jsonpatch
 import pytest
 
-from statefulset.injector.annotations import read_options
-from statefulset.injector.patch import InjectorSettings, patch
+from raftsafe.control.injector.annotations import read_options
+from raftsafe.control.injector.patch import InjectorSettings, patch
 
 from ...fakes.namespaces import unshare
 from ...fakes.programs import build, variables

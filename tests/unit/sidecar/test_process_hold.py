@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.wire import messages as m
+from raftsafe.sidecar.wire import messages as m
 
 from ...fakes.held import application, is_ready, probe
 

@@ -7,8 +7,8 @@ import signal
 
 import pytest
 
-from sidecar.settings.notify_rule import RESTART_DUE
-from sidecar.wire import messages as m
+from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
+from raftsafe.sidecar.wire import messages as m
 
 from ...fakes.programs import build
 from .with_launcher import start

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.settings import replacement
+from raftsafe.sidecar.settings import replacement
 
-from ..statefulset.injector.webhook import container, env, injected, pod
+from ..control.injector.webhook import container, env, injected, pod
 
 
 @pytest.mark.parametrize("exists", [True, False])

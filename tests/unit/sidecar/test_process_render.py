@@ -11,8 +11,8 @@ import time
 
 import pytest
 
-from sidecar.render.renderer import TEMPLATES_TIMEOUT_SECONDS
-from sidecar.wire import messages as m
+from raftsafe.sidecar.render.renderer import TEMPLATES_TIMEOUT_SECONDS
+from raftsafe.sidecar.wire import messages as m
 
 pytestmark = pytest.mark.slow
 

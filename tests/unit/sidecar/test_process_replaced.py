@@ -7,8 +7,8 @@ import stat
 
 import pytest
 
-from sidecar.settings import replacement
-from sidecar.settings.replacement import Item, Replacement, Volume, VolumeSource
+from raftsafe.sidecar.settings import replacement
+from raftsafe.sidecar.settings.replacement import Item, Replacement, Volume, VolumeSource
 
 WHOLE = Volume((VolumeSource("shop/db", 0o640),))
 ITEM = Volume((VolumeSource("shop/db", 0o644, items=(Item("password", "conf/pass", 0o400),)),))

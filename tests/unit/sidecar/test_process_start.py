@@ -14,7 +14,7 @@ import atexit, gc, json, sys
 preloaded, early_collections = set(sys.modules), []
 
 def on_collection(phase, info):
-    if "sidecar.settings" in sys.modules and "sidecar.files.volume" not in sys.modules:
+    if "raftsafe.sidecar.settings" in sys.modules and "raftsafe.sidecar.files.volume" not in sys.modules:
         early_collections.append(list(sys.modules)[-1])
 
 def report():
@@ -23,17 +23,17 @@ def report():
 
 gc.callbacks.append(on_collection)
 atexit.register(report)
-from sidecar.__main__ import main
+from raftsafe.sidecar.__main__ import main
 main()
 """
 NOT_FOR_PLAIN_PODS = {
-    "sidecar.files.mirror",
-    "sidecar.files.mounted",
-    "sidecar.notify",
-    "sidecar.render.replaced",
-    "sidecar.render.template",
-    "sidecar.render.values",
-    "sidecar.settings.saved_text",
+    "raftsafe.sidecar.files.mirror",
+    "raftsafe.sidecar.files.mounted",
+    "raftsafe.sidecar.notify",
+    "raftsafe.sidecar.render.replaced",
+    "raftsafe.sidecar.render.template",
+    "raftsafe.sidecar.render.values",
+    "raftsafe.sidecar.settings.saved_text",
     "argparse",
     "email",
     "encodings.idna",
@@ -71,7 +71,7 @@ async def plain_start(rig):
 
 
 async def test_a_plain_start_loads_no_optional_feature_or_costly_library(plain_start):
-    assert "sidecar.client" in plain_start["modules"]
+    assert "raftsafe.sidecar.client" in plain_start["modules"]
     assert not NOT_FOR_PLAIN_PODS.intersection(plain_start["modules"])
 
 

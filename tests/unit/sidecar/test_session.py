@@ -6,15 +6,15 @@ import importlib.metadata
 
 import pytest
 
-from sidecar import session as s
-from sidecar.actions import Close, Exit, Log, ReadToken, ResolveNodes, Wait
-from sidecar.files.inventory import FilesUpdate, SavedState
-from sidecar.link.dialer import TCP_HEAD_START_SECONDS, tls_head_start
-from sidecar.link.health import MIN_ANSWER_INTERVALS
-from sidecar.link.schedule import FAILOVER_SPREAD_SECONDS, Dial, Route, dial_order
-from sidecar.link.token import MIN_READ_INTERVAL_SECONDS
-from sidecar.wire import messages as m
-from sidecar.wire import reasons
+from raftsafe.sidecar import session as s
+from raftsafe.sidecar.actions import Close, Exit, Log, ReadToken, ResolveNodes, Wait
+from raftsafe.sidecar.files.inventory import FilesUpdate, SavedState
+from raftsafe.sidecar.link.dialer import TCP_HEAD_START_SECONDS, tls_head_start
+from raftsafe.sidecar.link.health import MIN_ANSWER_INTERVALS
+from raftsafe.sidecar.link.schedule import FAILOVER_SPREAD_SECONDS, Dial, Route, dial_order
+from raftsafe.sidecar.link.token import MIN_READ_INTERVAL_SECONDS
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire import reasons
 
 from .session_steps import CHANCE, NODES, ROUTE, ROUTES, deliver, live, made, of, secret, sent, sync
 
@@ -287,7 +287,7 @@ def test_the_token_is_renewed_when_it_changed():
 
 
 def test_oversized_batch_is_refused_and_changes_nothing(monkeypatch):
-    monkeypatch.setattr("sidecar.wire.names.MAX_PENDING", 10)
+    monkeypatch.setattr("raftsafe.sidecar.wire.names.MAX_PENDING", 10)
     session = live(made(saved=SavedState({"a/z": 1}, {}, 1)))
     session.on_message(1, CHANCE, secret("a/b"))
     actions = session.on_message(1, CHANCE, secret("a/c"))

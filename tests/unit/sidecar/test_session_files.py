@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from sidecar.actions import Exit, Log
-from sidecar.files import schedule
-from sidecar.files.inventory import FilesUpdate, SavedState
-from sidecar.settings.notify_rule import RESTART_DUE
-from sidecar.wire import messages as m
-from sidecar.wire import reasons
+from raftsafe.sidecar.actions import Exit, Log
+from raftsafe.sidecar.files import schedule
+from raftsafe.sidecar.files.inventory import FilesUpdate, SavedState
+from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire import reasons
 
 from .session_steps import CHANCE, ROUTE, deliver, live, made, of, secret, sent, sync
 

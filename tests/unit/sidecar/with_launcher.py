@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 
-SIDECAR = "import sys; sys.prefix = {!r}; from sidecar.__main__ import main; main()"
+SIDECAR = "import sys; sys.prefix = {!r}; from raftsafe.sidecar.__main__ import main; main()"
 """As in the image, which has the launcher below its prefix."""
 
 

@@ -12,16 +12,16 @@ import subprocess, sys
 
 def main():
     print("older command", *sys.argv[1:], flush=True)
-    subprocess.run([sys.executable, "-m", "node", "--version"], check=True)
+    subprocess.run([sys.executable, "-m", "raftsafe.node", "--version"], check=True)
 """
 
 
 def test_the_older_version_and_its_children_run_their_own_code_inside_this_checkout(tmp_path, monkeypatch):
     files = {
         "pyproject.toml": '[project.scripts]\nsafe = "statefulset:main"',
-        "statefulset/__init__.py": COMMAND,
-        "node/__init__.py": "",
-        "node/__main__.py": "print('older child')",
+        "statefulset/raftsafe/version.py": COMMAND,
+        "node/raftsafe/node/__init__.py": "",
+        "node/raftsafe/node/__main__.py": "print('older child')",
     }
 
     def unpacked(revision, folder):

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from statefulset.chaos.history import Ack
-from statefulset.chaos.logs import ReaderLog
+from raftsafe.dev.chaos.history import Ack
+from raftsafe.dev.chaos.logs import ReaderLog
 
 from ...process.upgrade import builds
 from ...process.upgrade.inheritance import contains

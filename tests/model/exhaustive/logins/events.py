@@ -9,10 +9,10 @@ import re
 import secrets
 from collections.abc import Callable
 
-from node.backup.header import RECOVERY_KEY
-from node.canaries.progress import Admission, Rollback
-from node.store.canary import OVER
-from statefulset import output
+from raftsafe.node.backup.header import RECOVERY_KEY
+from raftsafe.node.canaries.progress import Admission, Rollback
+from raftsafe.node.store.canary import OVER
+from raftsafe.terminal import output
 
 from ..world import APPLICATION, APPLIER, NAME
 from .pods import SLOTS, WEB, WORKER, Fields, login_of, logins_in

@@ -11,21 +11,21 @@ from collections.abc import Callable
 
 import msgpack
 
-from node.api import backup, context
-from node.api.admin_api import AdminApi
-from node.api.limits import RequestLimits
-from node.audit.audit_log import NodeAudit
-from node.canaries.driver import CanaryDriver
-from node.committer import Committer
-from node.delivery import rollout
-from node.delivery.connection import Limits
-from node.delivery.greeter import HelloCheck
-from node.delivery.hub import Hub
-from node.editor import build_undo
-from node.kube.census import Census
-from node.kube.reviews import User
-from node.rotations.driver import RotationDriver
-from node.store.store import Store
+from raftsafe.node.api import backup, context
+from raftsafe.node.api.admin_api import AdminApi
+from raftsafe.node.api.limits import RequestLimits
+from raftsafe.node.audit.audit_log import NodeAudit
+from raftsafe.node.canaries.driver import CanaryDriver
+from raftsafe.node.delivery import rollout
+from raftsafe.node.delivery.connection import Limits
+from raftsafe.node.delivery.greeter import HelloCheck
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.kube.census import Census
+from raftsafe.node.kube.reviews import User
+from raftsafe.node.rotations.driver import RotationDriver
+from raftsafe.node.store.store import Store
+from raftsafe.node.writes.committer import Committer
+from raftsafe.node.writes.editor import build_undo
 
 from ....unit.node.api.rig import ADMIN, Connected, Node, OneMember
 from ..world import NAME

@@ -6,17 +6,17 @@ import dataclasses
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from node.delivery.subscriber import Subscription
-from sidecar.files import in_use
-from sidecar.files.inventory import Inventory, SavedState
-from sidecar.files.manifest import Manifest, SecretEntry
-from sidecar.settings.environment import Settings
-from sidecar.settings.render_rules import parse_env
-from sidecar.wire import frames
-from sidecar.wire import messages as m
-from sidecar.wire.protocol import VERSIONS
-from statefulset import output
-from statefulset.dev import reviews
+from raftsafe.dev import reviews
+from raftsafe.node.delivery.subscriber import Subscription
+from raftsafe.sidecar.files import in_use
+from raftsafe.sidecar.files.inventory import Inventory, SavedState
+from raftsafe.sidecar.files.manifest import Manifest, SecretEntry
+from raftsafe.sidecar.settings.environment import Settings
+from raftsafe.sidecar.settings.render_rules import parse_env
+from raftsafe.sidecar.wire import frames
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.protocol import VERSIONS
+from raftsafe.terminal import output
 
 from ..world import APPLICATION, APPLIER, NAME
 from .member import Member

@@ -12,16 +12,16 @@ from typing import NamedTuple
 import pytest
 from yarl import URL
 
-from node.api import problems
-from node.api.handlers import HANDLERS
-from node.errors import SafeError
-from node.model.routes import ROUTES
-from statefulset.cli import options
-from statefulset.cli.run import run
-from statefulset.client.connection import Connection
-from statefulset.client.errors import USAGE
-from statefulset.client.http import Client, answer_of
-from statefulset.transport import http
+from raftsafe.cli import options
+from raftsafe.cli.run import run
+from raftsafe.client.connection import Connection
+from raftsafe.client.errors import USAGE
+from raftsafe.client.http import Client, answer_of
+from raftsafe.kube.transport import http
+from raftsafe.model.api.routes import ROUTES
+from raftsafe.model.errors import SafeError
+from raftsafe.node.api import problems
+from raftsafe.node.api.handlers import HANDLERS
 
 from ..world import Upload
 from .member import NODE, Member
@@ -82,7 +82,7 @@ def safe(loop: asyncio.AbstractEventLoop, member: Member, line: str, stdin: byte
     text = io.StringIO()
     with pytest.MonkeyPatch.context() as patch, contextlib.redirect_stdout(text), contextlib.redirect_stderr(text):
         patch.setattr(options, "client", lambda timeout: DirectClient(loop, member))
-        patch.setattr("statefulset.client.http.run_concurrently", lambda calls: [call() for call in calls])
+        patch.setattr("raftsafe.client.http.run_concurrently", lambda calls: [call() for call in calls])
         patch.setattr("sys.stdin", io.TextIOWrapper(io.BufferedReader(io.BytesIO(stdin))))
         code = run(line.split())
     assert code != USAGE and "this is a bug" not in text.getvalue(), f"safe {line}: {text.getvalue()}"

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from node.rotations import applier
+from raftsafe.node.rotations import applier
 
 from ..world import APPLIER, NAME
 from . import events

@@ -7,9 +7,9 @@ import copy
 import dataclasses
 from typing import NamedTuple
 
-from node.canaries.progress import Admission
-from node.delivery.subscriber import Send
-from statefulset.applier._mysql_slots import two_of
+from raftsafe.applier.mysql_slots import two_of
+from raftsafe.node.canaries.progress import Admission
+from raftsafe.node.delivery.subscriber import Send
 
 from ..world import APPLIER
 from . import terminal

@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sidecar.files.generations import Generations
-from sidecar.files.inventory import FilesUpdate
-from sidecar.wire.messages import Secret
+from raftsafe.sidecar.files.generations import Generations
+from raftsafe.sidecar.files.inventory import FilesUpdate
+from raftsafe.sidecar.wire.messages import Secret
 
 NAMES = ["shop/db", "shop/api", "other/db", "other/key"]
 FIELDS = st.sampled_from([("value",), ("user", "password"), ("k",), ("value", "k")])

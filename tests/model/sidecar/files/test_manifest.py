@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sidecar.files import manifest as mf
-from sidecar.files.manifest import Manifest, SecretEntry
+from raftsafe.sidecar.files import manifest as mf
+from raftsafe.sidecar.files.manifest import Manifest, SecretEntry
 
 names = st.from_regex(r"[a-z]{1,6}/[a-z]{1,6}", fullmatch=True)
 fields = st.lists(st.from_regex(r"[A-Za-z0-9]{1,5}", fullmatch=True), min_size=1, max_size=4, unique=True).map(tuple)

@@ -9,9 +9,9 @@ from __future__ import annotations
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from sidecar.files.inventory import Inventory, SavedState
-from sidecar.wire import messages as m
-from sidecar.wire import reasons
+from raftsafe.sidecar.files.inventory import Inventory, SavedState
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire import reasons
 
 NAMES = ["a/a", "a/b", "a/c"]
 name = st.sampled_from(NAMES)

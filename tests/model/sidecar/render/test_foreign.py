@@ -8,17 +8,17 @@ import random
 import msgpack
 import pytest
 
-from sidecar.file_writer import FileWriter
-from sidecar.files.inventory import Inventory, SavedState
-from sidecar.files.room import VolumeCapacity
-from sidecar.files.schedule import WriteSchedule
-from sidecar.receipts import Receipts
-from sidecar.render import foreign, formats, template
-from sidecar.settings.environment import Settings
-from sidecar.settings.notify_rule import parse
-from sidecar.settings.render_rules import RenderRule
-from sidecar.wire import messages as m
-from sidecar.wire.frames import FrameReader
+from raftsafe.sidecar.file_writer import FileWriter
+from raftsafe.sidecar.files.inventory import Inventory, SavedState
+from raftsafe.sidecar.files.room import VolumeCapacity
+from raftsafe.sidecar.files.schedule import WriteSchedule
+from raftsafe.sidecar.receipts import Receipts
+from raftsafe.sidecar.render import foreign, formats, template
+from raftsafe.sidecar.settings.environment import Settings
+from raftsafe.sidecar.settings.notify_rule import parse
+from raftsafe.sidecar.settings.render_rules import RenderRule
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import FrameReader
 
 LIMIT = 3000
 OWN = {"shop/lab": {"value": b"mine"}, "shop/db": {"a": b"1", "b-c": b"2"}, "shop/zoo-a": {"value": b"3"}}
@@ -83,7 +83,7 @@ def templates_here(monkeypatch):
     async def run(module, request, seconds):
         return msgpack.packb(template.render_all(*msgpack.unpackb(request)))
 
-    monkeypatch.setattr("sidecar.child_process.run", run)
+    monkeypatch.setattr("raftsafe.sidecar.child_process.run", run)
 
 
 EACH = "{% for name in secrets %}{{ name }}={{ secret(name) }} {% endfor %}"
@@ -154,7 +154,7 @@ async def test_foreign_secrets_that_come_and_go_do_not_fill_the_manifest(tmp_pat
 
 @pytest.mark.parametrize("heir", [False, True])
 def test_foreign_secrets_of_a_former_store_give_way(monkeypatch, heir):
-    monkeypatch.setattr("sidecar.wire.names.MAX_SECRETS", 3)
+    monkeypatch.setattr("raftsafe.sidecar.wire.names.MAX_SECRETS", 3)
     inventory = Inventory((), SavedState(dict.fromkeys(("shop/db", "lab/a", "lab/b"), 1), store="lost"))
     inventory.room = VolumeCapacity("shop")
     inventory.start_stream_with_hello()

@@ -11,8 +11,8 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sidecar.render.formats import render
-from sidecar.settings.render_rules import RenderRule
+from raftsafe.sidecar.render.formats import render
+from raftsafe.sidecar.settings.render_rules import RenderRule
 
 TRAPS = [
     "no",

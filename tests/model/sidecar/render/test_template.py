@@ -11,7 +11,7 @@ import yaml
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from sidecar.render.template import NOT_TEXT, render_all
+from raftsafe.sidecar.render.template import NOT_TEXT, render_all
 
 READERS = {
     "json": lambda made: json.loads(made).encode(),

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sidecar.wire.frames import MAX_FRAME, FrameReader, ProtocolError, decode, encode
+from raftsafe.sidecar.wire.frames import MAX_FRAME, FrameReader, ProtocolError, decode, encode
 
 SCALARS = st.none() | st.booleans() | st.integers(-(1 << 62), 1 << 62) | st.text(max_size=40) | st.binary(max_size=200)
 VALUES = SCALARS | st.lists(SCALARS, max_size=6) | st.dictionaries(st.text(max_size=9), SCALARS, max_size=6)

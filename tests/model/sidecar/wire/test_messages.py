@@ -7,8 +7,8 @@ import contextlib
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sidecar.wire import messages as m
-from sidecar.wire.frames import FrameReader, ProtocolError
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import FrameReader, ProtocolError
 
 TABLE = {**m.FROM_CLIENT, **m.FROM_NODE}
 JUNK = st.recursive(

@@ -7,9 +7,9 @@ from dataclasses import replace
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sidecar.wire import messages as m
-from sidecar.wire.frames import ProtocolError
-from sidecar.wire.protocol import ClientProtocol, ServerProtocol, State
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import ProtocolError
+from raftsafe.sidecar.wire.protocol import ClientProtocol, ServerProtocol, State
 
 
 def feed(protocol, stream, data):

@@ -14,9 +14,9 @@ from unittest import mock
 
 import yaml
 
-from statefulset.kube.endpoint import warn
-from statefulset.kube.errors import ForbiddenError, UnavailableError
-from statefulset.kube.kubeconfig import KubeconfigUser
+from raftsafe.kube.endpoint import warn
+from raftsafe.kube.errors import ForbiddenError, UnavailableError
+from raftsafe.kube.kubeconfig import KubeconfigUser
 
 from .servers import EXPIRED, OBJECT
 
@@ -142,7 +142,7 @@ class Scene:
             code, said = self._process(kubectl, *self._verb)
             works = code == 0
         elif client == "command":
-            _, said = self._process(sys.executable, "-m", "statefulset.cli", "list")
+            _, said = self._process(sys.executable, "-m", "raftsafe.cli", "list")
             works = "there is no store" in said and not self.s.api.answers
             assert "Traceback" not in said
         else:

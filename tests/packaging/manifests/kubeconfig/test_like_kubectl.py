@@ -10,7 +10,7 @@ import re
 
 import pytest
 
-from statefulset.kube import kubeconfig, plugin
+from raftsafe.kube import kubeconfig, plugin
 
 from .cases import FAILS, REFUSED, WARNED, WORKS, text
 from .scene import Scene

@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from statefulset.kube.errors import CredentialsError
-from statefulset.kube.kubeconfig import KubeconfigUser
+from raftsafe.kube.errors import CredentialsError
+from raftsafe.kube.kubeconfig import KubeconfigUser
 
 from .cases import pems, text
 from .scene import PATH, Scene

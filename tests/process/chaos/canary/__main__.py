@@ -25,7 +25,7 @@ from typing import Any, Final
 
 from msgspec import structs
 
-from statefulset.chaos import writer
+from raftsafe.dev.chaos import writer
 
 from .... import waiting
 from ....fakes.sidecars import start_sidecars

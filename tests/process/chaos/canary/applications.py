@@ -7,10 +7,10 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Final
 
-from statefulset.chaos import payload, reader
-from statefulset.chaos.history import Secret
-from statefulset.chaos.pod_files import PodFiles
-from statefulset.dev.harness import DevCluster, Options
+from raftsafe.dev.chaos import payload, reader
+from raftsafe.dev.chaos.history import Secret
+from raftsafe.dev.chaos.pod_files import PodFiles
+from raftsafe.dev.harness import DevCluster, Options
 
 NAMESPACE: Final = "demo"
 DB: Final = Secret(f"{NAMESPACE}/db", ("user", "password"), (f"{NAMESPACE}/*",))

@@ -14,18 +14,18 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from statefulset import manifests
-from statefulset.chaos import payload
-from statefulset.chaos.history import Secret
-from statefulset.client.connection import Connection
-from statefulset.client.http import Client
-from statefulset.controller.restarting.restarts import Restarts
-from statefulset.controller.store import Store
-from statefulset.dev import reviews
-from statefulset.injector.patch import INJECTED
-from statefulset.kube.api import Api, utc_now
-from statefulset.kube.endpoint import in_cluster
-from statefulset.kube.errors import UnavailableError
+from raftsafe.client.connection import Connection
+from raftsafe.client.http import Client
+from raftsafe.control.controller.restarting.restarts import Restarts
+from raftsafe.control.controller.store import Store
+from raftsafe.control.injector.patch import INJECTED
+from raftsafe.dev import reviews
+from raftsafe.dev.chaos import payload
+from raftsafe.dev.chaos.history import Secret
+from raftsafe.install import manifests
+from raftsafe.kube.api import Api, utc_now
+from raftsafe.kube.endpoint import in_cluster
+from raftsafe.kube.errors import UnavailableError
 
 from ....fakes import cluster as objects
 from ....fakes.apiserver import ApiServer

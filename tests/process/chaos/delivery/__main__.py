@@ -21,11 +21,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from statefulset.chaos import lags, payload, reader
-from statefulset.chaos.history import version_errors
-from statefulset.chaos.lags import Phase
-from statefulset.chaos.writer import WRITE_TIMEOUT_SECONDS, Writer
-from statefulset.dev.processes import bound
+from raftsafe.dev.chaos import lags, payload, reader
+from raftsafe.dev.chaos.history import version_errors
+from raftsafe.dev.chaos.lags import Phase
+from raftsafe.dev.chaos.writer import WRITE_TIMEOUT_SECONDS, Writer
+from raftsafe.dev.processes import bound
 
 from ....bench.tools import Missing, need
 from ....fakes.sidecars import start_sidecars

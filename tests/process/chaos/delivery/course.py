@@ -15,8 +15,8 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from statefulset.chaos.lags import Phase
-from statefulset.client.errors import ClientError
+from raftsafe.client.errors import ClientError
+from raftsafe.dev.chaos.lags import Phase
 
 from ....waiting import poll
 from .pods import SET, Cluster, sidecar_status

@@ -12,9 +12,9 @@ import time
 from collections.abc import Iterable
 from typing import Any, Final
 
-from node.model import routes
-from statefulset.chaos.history import Secret
-from statefulset.dev.harness import DevCluster, Options, Workload
+from raftsafe.dev.chaos.history import Secret
+from raftsafe.dev.harness import DevCluster, Options, Workload
+from raftsafe.model.api import routes
 
 SET: Final = Secret("demo/set", ("user", "password", "host", "ca"), ("demo/*",))
 """The marker set: four fields that belong together, in every pod."""

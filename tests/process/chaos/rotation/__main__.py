@@ -19,9 +19,9 @@ import time
 from collections import Counter
 from pathlib import Path
 
-from node.model import requests, routes
-from statefulset.chaos.links import LinkedCluster
-from statefulset.dev.harness import Options
+from raftsafe.dev.chaos.links import LinkedCluster
+from raftsafe.dev.harness import Options
+from raftsafe.model.api import requests, routes
 
 from .... import waiting
 from ....fakes.sidecars import start_sidecars
@@ -60,7 +60,11 @@ class Cluster(LinkedCluster):
         if pod := env.get("SAFE_POD"):
             env = env | {"SAFE_NOTIFY": f"signal HUP {self.shared}/{pod}.pid debounce=0.1 spread=1 retries=8"}
             if pod.endswith(("0", "5")) and (self._old / "sidecar").exists():
-                argv, cwd, self.released = (sys.executable, "-m", "sidecar", "run"), self._old, self.released + 1
+                argv, cwd, self.released = (
+                    (sys.executable, "-m", "raftsafe.sidecar", "run"),
+                    self._old,
+                    self.released + 1,
+                )
         return super()._program(name, argv, env, cwd)
 
     def add_workload(self, name, **options):

@@ -11,7 +11,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from msgspec.structs import replace
 
-from node.backup.header import RECOVERY_KEY
+from raftsafe.node.backup.header import RECOVERY_KEY
 
 PRIVATE = X25519PrivateKey.from_private_bytes(bytes(range(32)))
 

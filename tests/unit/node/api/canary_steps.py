@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from node.store import commands
-from node.store.command_bytes import encode
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
 
 PATH = "/v1/secrets/payments/db"
 

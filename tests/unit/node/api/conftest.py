@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from node.api import stall_detector
+from raftsafe.node.api import stall_detector
 
 from .rig import Api, Node, Tls, serving
 

@@ -14,32 +14,32 @@ from typing import Any
 import trustme
 from aiohttp import ClientResponse, ClientSession, TCPConnector
 
-from node.api.interfaces import Services
-from node.api.server import AdminServer
-from node.backup.header import StoreKeys
-from node.clock import SystemClock
-from node.crypto.decryptor import Decryptor
-from node.crypto.encryptor import Encryptor
-from node.crypto.key_metadata import KeyMetadata
-from node.crypto.key_transfer import KeyTransfer
-from node.crypto.keyring import Keyring
-from node.crypto.rootkey import RootKey
-from node.crypto.sealing import SealKey
-from node.delivery.explain import Explainer
-from node.delivery.hub import Hub
-from node.delivery.receipts import Receipt
-from node.delivery.rollout import concerns, is_listed, standing_of
-from node.errors import Rejected, Retry
-from node.histogram import Histogram
-from node.kube.reviews import Right, User
-from node.model.answers import Standing
-from node.model.answers_cluster import Disk, Key, KeyRing
-from node.raft.status import RaftStatus
-from node.settings import Address, Settings
-from node.store import commands
-from node.store.command_bytes import encode
-from node.store.levels import NEWEST, RELEASES
-from node.store.store import Store
+from raftsafe.model.api.answers import Standing
+from raftsafe.model.api.answers_cluster import Disk, Key, KeyRing
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.node.api.interfaces import Services
+from raftsafe.node.api.server import AdminServer
+from raftsafe.node.backup.header import StoreKeys
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.base.histogram import Histogram
+from raftsafe.node.crypto.decryptor import Decryptor
+from raftsafe.node.crypto.encryptor import Encryptor
+from raftsafe.node.crypto.key_metadata import KeyMetadata
+from raftsafe.node.crypto.key_transfer import KeyTransfer
+from raftsafe.node.crypto.keyring import Keyring
+from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.crypto.sealing import SealKey
+from raftsafe.node.delivery.explain import Explainer
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.delivery.receipts import Receipt
+from raftsafe.node.delivery.rollout import concerns, is_listed, standing_of
+from raftsafe.node.kube.reviews import Right, User
+from raftsafe.node.raft.status import RaftStatus
+from raftsafe.node.settings import Address, Settings
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.levels import NEWEST, RELEASES
+from raftsafe.node.store.store import Store
 
 from ....fakes.stores import new_store
 
@@ -243,7 +243,7 @@ class Connected:
 
 
 class Keys:
-    """A fake of node.keys.rotator, which needs real nodes."""
+    """A fake of raftsafe.node.keys.rotator, which needs real nodes."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[str, str]] = []

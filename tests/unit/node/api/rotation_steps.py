@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 
-from node.store.command_bytes import encode
+from raftsafe.node.store.command_bytes import encode
 
 NAME = "payments/db"
 PATH = f"/v1/secrets/{NAME}"

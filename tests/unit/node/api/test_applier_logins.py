@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from node.delivery import policy
-from node.generated.steps import due_step
-from node.model.attributes import Attributes
-from node.model.levels import Level
-from node.store import commands, overlap
-from node.store.command_bytes import encode
-from node.store.store import Store
+from raftsafe.model.attributes import Attributes
+from raftsafe.model.levels import Level
+from raftsafe.node.delivery import policy
+from raftsafe.node.store import commands, overlap
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.store import Store
+from raftsafe.node.writes.generated.steps import due_step
 
 NAME = "shop/db"
 PATH = f"/v1/secrets/{NAME}"

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from node.api import audit
-from node.api.context import RequestContext
-from node.audit import audit_log as shared
-from node.audit.quota import MAX_LINES_PER_WINDOW, WINDOW_SECONDS
-from node.kube.reviews import User
+from raftsafe.node.api import audit
+from raftsafe.node.api.context import RequestContext
+from raftsafe.node.audit import audit_log as shared
+from raftsafe.node.audit.quota import MAX_LINES_PER_WINDOW, WINDOW_SECONDS
+from raftsafe.node.kube.reviews import User
 
 from ....fakes.manual_clock import ManualClock
 

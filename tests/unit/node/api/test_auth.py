@@ -10,12 +10,12 @@ import pytest
 import yaml
 from msgspec.structs import replace
 
-from node.api import auth, context, privacy
-from node.errors import Rejected, Retry
-from node.kube.reviews import Right
-from node.model import routes
-from node.model.answers import HIDDEN
-from node.model.routes import ROUTES
+from raftsafe.model.api import routes
+from raftsafe.model.api.answers import HIDDEN
+from raftsafe.model.api.routes import ROUTES
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.node.api import auth, context, privacy
+from raftsafe.node.kube.reviews import Right
 
 ROOT = Path(__file__).parents[4]
 CALLS = [

@@ -11,12 +11,12 @@ from urllib.parse import urlencode
 
 import pytest
 
-from node.backup.header import BINDING, MAGIC, RECOVERY_KEY
-from node.crypto.sealing import SUITE
-from node.model.levels import Level
-from node.store.levels import NEWEST
-from node.store.records import Limits
-from statefulset.cli import recovery
+from raftsafe.cli import recovery
+from raftsafe.model.levels import Level
+from raftsafe.node.backup.header import BINDING, MAGIC, RECOVERY_KEY
+from raftsafe.node.crypto.sealing import SUITE
+from raftsafe.node.store.levels import NEWEST
+from raftsafe.node.store.records import Limits
 
 from .backups import PRIVATE, encoded, filled, noted, restored, transfer
 
@@ -294,7 +294,7 @@ async def test_restore_that_loses_quorum_reports_possible_changes(
 ) -> None:
     data = await filled(api)
     other.node.raft.quorum_until = other.node.raft.index + 2
-    monkeypatch.setattr("node.api.restore_writer.PROPOSE_TIMEOUT_SECONDS", -1)
+    monkeypatch.setattr("raftsafe.node.api.restore_writer.PROPOSE_TIMEOUT_SECONDS", -1)
     status, answer = await transfer(other, "POST", "/v1/backup/restore", data)
     problem = json.loads(answer)
     assert (status, problem["code"]) == (503, "no_quorum") and len(other.node.store) > 0

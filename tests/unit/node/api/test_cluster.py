@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from importlib.metadata import version
 
-from node.api.limits import MAX_TOTAL_BODY_BYTES
-from node.model.answers_cluster import Disk
+from raftsafe.model.api.answers_cluster import Disk
+from raftsafe.node.api.limits import MAX_TOTAL_BODY_BYTES
 
 
 async def test_status_reports_the_node_state(api):

@@ -6,10 +6,10 @@ import base64
 
 import pytest
 
-from node.certificates.trials import TrialChecker
-from node.model.levels import Level
-from node.store.levels import NEWEST
-from statefulset.cli.sealing import seal
+from raftsafe.cli.sealing import seal
+from raftsafe.model.levels import Level
+from raftsafe.node.certificates.trials import TrialChecker
+from raftsafe.node.store.levels import NEWEST
 
 from ....fakes.certificates import DAY_MS, NOW_MS, issue
 from .rig import ADMIN

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.api.context import DEADLINE_MARGIN_SECONDS, RequestContext
-from node.errors import Retry
+from raftsafe.model.errors import Retry
+from raftsafe.node.api.context import DEADLINE_MARGIN_SECONDS, RequestContext
 
 from ....fakes.manual_clock import ManualClock
 

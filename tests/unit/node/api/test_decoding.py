@@ -13,9 +13,9 @@ from aiohttp.test_utils import make_mocked_request
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.api import decoding
-from node.errors import Rejected
-from node.model import queries, requests
+from raftsafe.model.api import queries, requests
+from raftsafe.model.errors import Rejected
+from raftsafe.node.api import decoding
 
 CANARY = "c4nary-value-never-shown"
 B64 = base64.b64encode(CANARY.encode()).decode()

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from node.certificates.expiry import ExpiryIndex
-from node.model import expiry
-from node.model.answers import Expiry, Page, Secret
-from statefulset.cli.commands.read import describe
-from statefulset.doctor.checks.expiry import expiry as check_expiry
+from raftsafe.cli.commands.read import describe
+from raftsafe.cli.doctor.checks.expiry import expiry as check_expiry
+from raftsafe.model.api import expiry
+from raftsafe.model.api.answers import Expiry, Page, Secret
+from raftsafe.node.certificates.expiry import ExpiryIndex
 
 from ....fakes.certificates import DAY_MS, NOW_MS, issue
 

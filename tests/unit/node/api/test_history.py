@@ -5,8 +5,8 @@ import base64
 
 import pytest
 
-from node.kube.reviews import User
-from node.model.levels import Level
+from raftsafe.model.levels import Level
+from raftsafe.node.kube.reviews import User
 
 from .backups import filled, other, restored, stored
 from .rig import ADMIN

@@ -6,9 +6,9 @@ import pytest
 from aiohttp.test_utils import make_mocked_request
 from multidict import CIMultiDict
 
-from node.api import idempotency
-from node.api.idempotency import IdempotencyKeys
-from node.errors import Rejected
+from raftsafe.model.errors import Rejected
+from raftsafe.node.api import idempotency
+from raftsafe.node.api.idempotency import IdempotencyKeys
 
 FRESH = bytes(16)
 SECRET = b"s" * 32

@@ -5,9 +5,9 @@ import json
 
 import pytest
 
-from node.backup.header import BINDING, RECOVERY_KEY
-from node.crypto.sealing import SUITE
-from statefulset.cli import recovery
+from raftsafe.cli import recovery
+from raftsafe.node.backup.header import BINDING, RECOVERY_KEY
+from raftsafe.node.crypto.sealing import SUITE
 
 from .backups import PRIVATE, encoded, restored, transfer
 from .rig import ADMIN

@@ -7,8 +7,8 @@ import asyncio
 import pytest
 from aiohttp import ClientError
 
-from node.api import restore_writer
-from node.errors import Retry
+from raftsafe.model.errors import Retry
+from raftsafe.node.api import restore_writer
 
 from .backups import filled, transfer
 

@@ -7,11 +7,11 @@ import json
 
 import pytest
 
-from node.api import limits
-from node.api.limits import MAX_BUCKETS, ConcurrencyQuota, RateLimits
-from node.errors import Retry
-from node.kube.reviews import User
-from node.model.requests import MAX_BODY_BYTES
+from raftsafe.model.api.requests import MAX_BODY_BYTES
+from raftsafe.model.errors import Retry
+from raftsafe.node.api import limits
+from raftsafe.node.api.limits import MAX_BUCKETS, ConcurrencyQuota, RateLimits
+from raftsafe.node.kube.reviews import User
 
 from ....fakes.manual_clock import ManualClock
 from ....waiting import eventually

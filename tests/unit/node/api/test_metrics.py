@@ -5,8 +5,8 @@ import time
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from node.api.metrics import Metrics
-from node.crypto.identity import create_identity
+from raftsafe.node.api.metrics import Metrics
+from raftsafe.node.crypto.identity import create_identity
 
 from .backups import filled, noted
 

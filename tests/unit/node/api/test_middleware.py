@@ -7,9 +7,9 @@ from collections import Counter
 
 import pytest
 
-from node.api.middleware import Deadlines
-from node.audit.quota import MAX_LINES_PER_WINDOW
-from node.errors import Fatal, Retry
+from raftsafe.model.errors import Fatal, Retry
+from raftsafe.node.api.middleware import Deadlines
+from raftsafe.node.audit.quota import MAX_LINES_PER_WINDOW
 
 from ....fakes.virtual_time import use_virtual_time
 

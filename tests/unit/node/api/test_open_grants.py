@@ -2,9 +2,9 @@
 
 import pytest
 
-from node.delivery.policy import withdraws_kept_value
-from node.store.records import MAX_REVOKED
-from node.store.store import Store
+from raftsafe.node.delivery.policy import withdraws_kept_value
+from raftsafe.node.store.records import MAX_REVOKED
+from raftsafe.node.store.store import Store
 
 from .backups import encoded, filled, restored
 

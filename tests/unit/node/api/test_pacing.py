@@ -7,8 +7,8 @@ import itertools
 
 import pytest
 
-from node.api import pacing
-from node.api.pacing import (
+from raftsafe.node.api import pacing
+from raftsafe.node.api.pacing import (
     ARRIVAL_FAVOR_SECONDS,
     BURST_SECONDS,
     FAVOR_SECONDS,
@@ -16,8 +16,8 @@ from node.api.pacing import (
     TICK_SECONDS,
     Pacer,
 )
-from node.api.window import WINDOW_SLOTS
-from node.store.changes import Change
+from raftsafe.node.api.window import WINDOW_SLOTS
+from raftsafe.node.store.changes import Change
 
 from ....fakes.manual_clock import ManualClock
 from ....waiting import eventually

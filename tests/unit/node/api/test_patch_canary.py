@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from node.model.levels import Level
+from raftsafe.model.levels import Level
 
 from .canary_steps import PATH, admit, canary
 

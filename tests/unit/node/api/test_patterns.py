@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from node.model.attributes import NONE, Attributes
-from node.model.levels import Level
-from node.store import commands
-from node.store.command_bytes import encode
+from raftsafe.model.attributes import NONE, Attributes
+from raftsafe.model.levels import Level
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
 
 from .rig import ADMIN
 

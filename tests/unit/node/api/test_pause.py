@@ -6,10 +6,10 @@ import base64
 
 import pytest
 
-from node.kube.reviews import User
-from node.model.answers import HIDDEN, Pause, PausedWorkload
-from node.model.levels import Level
-from node.store.canary import FirstPod
+from raftsafe.model.api.answers import HIDDEN, Pause, PausedWorkload
+from raftsafe.model.levels import Level
+from raftsafe.node.kube.reviews import User
+from raftsafe.node.store.canary import FirstPod
 
 from .backups import filled, other, restored
 from .canary_steps import PATH, admit, canary

@@ -8,13 +8,13 @@ import re
 import msgspec
 import pytest
 
-from node.api import privacy
-from node.delivery.rollout import standing_of
-from node.errors import Retry
-from node.model.answers import HIDDEN, CanaryWorkload, Rollout
-from node.model.answers_consumers import Consumer, Consumers
-from sidecar.wire.messages import Report
-from statefulset.client import merge
+from raftsafe.client import merge
+from raftsafe.model.api.answers import HIDDEN, CanaryWorkload, Rollout
+from raftsafe.model.api.answers_consumers import Consumer, Consumers
+from raftsafe.model.errors import Retry
+from raftsafe.node.api import privacy
+from raftsafe.node.delivery.rollout import standing_of
+from raftsafe.sidecar.wire.messages import Report
 
 from .canary_steps import PATH, admit
 
@@ -115,7 +115,7 @@ async def test_one_request_costs_a_bounded_number_of_reviews(shared):
 async def test_explain_does_not_say_whether_another_team_has_such_pods(shared, monkeypatch):
     hub = type(shared.node.services.explainer._hub)
     monkeypatch.setattr(hub, "subscribers_wanting", lambda *_: [object()], raising=False)
-    monkeypatch.setattr("node.delivery.explain.why_left_out", lambda *_: None)
+    monkeypatch.setattr("raftsafe.node.delivery.explain.why_left_out", lambda *_: None)
     for query in ("secret=payments/db", "namespace=payments"):
         path = f"/v1/explain/bank/teller?{query}"
         assert (await shared.call("GET", path)).json["verdicts"][0]["pods"] == 1

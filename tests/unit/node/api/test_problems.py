@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-import node
-from node.api import problems
-from node.errors import Fatal, Rejected, Retry, SafeError
+from raftsafe import node
+from raftsafe.model.errors import Fatal, Rejected, Retry, SafeError
+from raftsafe.node.api import problems
 
 
 def body(response: web.Response) -> dict:

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.errors import Retry
-from node.store import commands
-from node.store.command_bytes import encode
+from raftsafe.model.errors import Retry
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
 
 VOTERS = ("safe-0", "safe-1", "safe-2")
 

@@ -6,9 +6,9 @@ import base64
 
 import pytest
 
-from node.api import repeats
-from node.model.levels import Level
-from node.store import commands
+from raftsafe.model.levels import Level
+from raftsafe.node.api import repeats
+from raftsafe.node.store import commands
 
 NAME = "payments/db"
 PATH = f"/v1/secrets/{NAME}"

@@ -6,11 +6,11 @@ import json
 import pytest
 from msgspec.structs import replace
 
-from node.model.attributes import NONE
-from node.store import commands
-from node.store.canary import FirstPod
-from node.store.command_bytes import encode
-from node.store.records import Access, Limits
+from raftsafe.model.attributes import NONE
+from raftsafe.node.store import commands
+from raftsafe.node.store.canary import FirstPod
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.records import Access, Limits
 
 from .backups import encoded, filled, other, restored, stored, transfer
 

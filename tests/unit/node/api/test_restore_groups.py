@@ -3,11 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from node.model.levels import Level
-from node.store import commands
-from node.store.command_bytes import decode, encode
-from node.store.levels import NEWEST
-from node.store.records import Limits
+from raftsafe.model.levels import Level
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import decode, encode
+from raftsafe.node.store.levels import NEWEST
+from raftsafe.node.store.records import Limits
 
 from .backups import filled, other, restored, stored, transfer
 

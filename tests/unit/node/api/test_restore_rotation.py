@@ -5,9 +5,9 @@ import base64
 import pytest
 from msgspec.structs import replace
 
-from node.backup.header import RECOVERY_KEY, recovery_id
-from node.model.attributes import NONE
-from node.store import commands
+from raftsafe.model.attributes import NONE
+from raftsafe.node.backup.header import RECOVERY_KEY, recovery_id
+from raftsafe.node.store import commands
 
 from .backups import PRIVATE, encoded, restored, stored, transfer
 from .rotation_steps import NAME, OTHER, PATH, RECIPE, USER, apply, propose, rotate, row

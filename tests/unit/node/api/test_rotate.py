@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from node.model.levels import Level
-from node.store import commands
+from raftsafe.model.levels import Level
+from raftsafe.node.store import commands
 
 from .rotation_steps import NAME, OTHER, PATH, RECIPE, USER, apply, propose, rotate, row
 

@@ -8,16 +8,16 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from node.api import auth
-from node.api.admin_api import AdminApi
-from node.api.handlers import HANDLERS
-from node.api.limits import RequestLimits
-from node.api.middleware import UNKNOWN_ROUTE, router
-from node.api.openapi import document
-from node.backup.header import RECOVERY_KEY
-from node.kube.reviews import Right
-from node.model import routes
-from node.model.routes import BY_ACTION, GET_VALUE, LIST_SIDECARS, ROUTES, UPDATE_GRANT, Need, Route
+from raftsafe.model.api import routes
+from raftsafe.model.api.routes import BY_ACTION, GET_VALUE, LIST_SIDECARS, ROUTES, UPDATE_GRANT, Need, Route
+from raftsafe.node.api import auth
+from raftsafe.node.api.admin_api import AdminApi
+from raftsafe.node.api.handlers import HANDLERS
+from raftsafe.node.api.limits import RequestLimits
+from raftsafe.node.api.middleware import UNKNOWN_ROUTE, router
+from raftsafe.node.api.openapi import document
+from raftsafe.node.backup.header import RECOVERY_KEY
+from raftsafe.node.kube.reviews import Right
 
 DOCUMENT = document()
 EVERY = pytest.mark.parametrize("route", ROUTES, ids=lambda route: route.action)

@@ -8,8 +8,8 @@ import os
 import msgpack
 import pytest
 
-from node.store import commands
-from node.store.command_bytes import encode
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
 
 LATER = 4_000_000_000_000
 SA = "system:serviceaccount:payments:api"

@@ -117,8 +117,8 @@ async def test_change_that_waited_through_a_stall_is_rejected(api, monkeypatch):
 
 async def test_connection_over_the_limit_closes_the_oldest_after_its_request(api, monkeypatch):
     """Whoever keeps connections open must not keep out the probes."""
-    monkeypatch.setattr("node.api.server.MAX_CONNECTIONS", 2)
-    monkeypatch.setattr("node.api.server.SHUTDOWN_SECONDS", 0.5)
+    monkeypatch.setattr("raftsafe.node.api.server.MAX_CONNECTIONS", 2)
+    monkeypatch.setattr("raftsafe.node.api.server.SHUTDOWN_SECONDS", 0.5)
     api.node.raft.hang = 0.1
     busy = asyncio.create_task(api.put("a/b"))
     await eventually(lambda: api.node.raft.hanging, "the put is in flight")
@@ -137,8 +137,8 @@ async def test_connection_over_the_limit_closes_the_oldest_after_its_request(api
 @pytest.mark.extended
 async def test_concurrent_handshakes_do_not_exceed_the_connection_limit(api, monkeypatch):
     """None of them is counted yet while the others come."""
-    monkeypatch.setattr("node.api.server.MAX_CONNECTIONS", 5)
-    monkeypatch.setattr("node.api.server.SHUTDOWN_SECONDS", 0.1)
+    monkeypatch.setattr("raftsafe.node.api.server.MAX_CONNECTIONS", 5)
+    monkeypatch.setattr("raftsafe.node.api.server.SHUTDOWN_SECONDS", 0.1)
 
     async def come():
         return await asyncio.open_connection(

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.api.stall_detector import CATCH_UP_SECONDS, HEARTBEAT_SECONDS, STALL_SECONDS, StallDetector
+from raftsafe.node.api.stall_detector import CATCH_UP_SECONDS, HEARTBEAT_SECONDS, STALL_SECONDS, StallDetector
 
 from ....fakes.manual_clock import ManualClock
 

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientSession, UnixConnector
 
-from node.api import unix_socket
-from node.api.server import AdminServer
-from node.errors import Fatal
-from node.settings import Address
+from raftsafe.model.errors import Fatal
+from raftsafe.node.api import unix_socket
+from raftsafe.node.api.server import AdminServer
+from raftsafe.node.settings import Address
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import os
 import msgpack
 import pytest
 
-from node.crypto.primitives import Derivation
+from raftsafe.node.crypto.primitives import Derivation
 
 LATER = 4_000_000_000_000
 PATH = "/v1/secrets/a/b"

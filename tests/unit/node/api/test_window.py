@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from node.api.window import WINDOW_SLOTS, Windows, slots_for
+from raftsafe.node.api.window import WINDOW_SLOTS, Windows, slots_for
 
 
 @pytest.mark.parametrize("seed", range(20))

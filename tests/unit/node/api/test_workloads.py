@@ -1,4 +1,4 @@
-"""The responses and permissions of the explain, rollout and sidecars routes. The tests of node.delivery cover which
+"""The responses and permissions of the explain, rollout and sidecars routes. The tests of raftsafe.node.delivery cover which
 pods count in a rollout.
 """
 
@@ -6,8 +6,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.api import workloads
-from sidecar.wire.messages import Report
+from raftsafe.node.api import workloads
+from raftsafe.sidecar.wire.messages import Report
 
 SA = "system:serviceaccount:payments:api"
 

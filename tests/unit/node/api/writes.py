@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 
-from node.delivery import policy
+from raftsafe.node.delivery import policy
 
 from .canary_steps import PATH
 from .rotation_steps import NAME

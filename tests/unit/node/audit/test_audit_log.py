@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from node.audit import audit_log
-from node.audit.chain import hash_of
-from node.audit.quota import MAX_LINES_PER_WINDOW, WINDOW_SECONDS
-from node.audit.sink import AppendFile
-from node.clock import SystemClock
+from raftsafe.node.audit import audit_log
+from raftsafe.node.audit.chain import hash_of
+from raftsafe.node.audit.quota import MAX_LINES_PER_WINDOW, WINDOW_SECONDS
+from raftsafe.node.audit.sink import AppendFile
+from raftsafe.node.base.clock import SystemClock
 
 from ....waiting import eventually
 

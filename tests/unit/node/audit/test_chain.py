@@ -4,7 +4,7 @@ import hashlib
 import hmac
 import json
 
-from node.audit.chain import Chain, ChainPosition, hash_of, last_position
+from raftsafe.node.audit.chain import Chain, ChainPosition, hash_of, last_position
 
 
 def test_each_line_names_the_one_before_and_is_sealed_by_the_key() -> None:

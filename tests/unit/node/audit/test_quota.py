@@ -7,7 +7,7 @@ from collections import Counter
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.audit.quota import MAX_ACCOUNTS_PER_NAMESPACE, MAX_LINES_PER_WINDOW, WINDOW_SECONDS, RefusalQuota
+from raftsafe.node.audit.quota import MAX_ACCOUNTS_PER_NAMESPACE, MAX_LINES_PER_WINDOW, WINDOW_SECONDS, RefusalQuota
 
 ME, YOU = (("subject", "me"),), (("subject", "you"),)
 

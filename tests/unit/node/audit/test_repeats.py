@@ -6,8 +6,8 @@ import random
 import weakref
 from collections import Counter
 
-from node.audit import repeats
-from node.audit.repeats import Repeats
+from raftsafe.node.audit import repeats
+from raftsafe.node.audit.repeats import Repeats
 
 
 def test_a_fact_is_logged_or_counted_and_counted_only_after_it_was_logged(monkeypatch):

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from node.audit import sink as module
-from node.audit.chain import Chain, ChainPosition, hash_of
-from node.audit.sink import AppendFile, Output, Sink
-from node.errors import Fatal
-from statefulset.cli.audit.chain import verify_lines
+from raftsafe.cli.audit.chain import verify_lines
+from raftsafe.model.errors import Fatal
+from raftsafe.node.audit import sink as module
+from raftsafe.node.audit.chain import Chain, ChainPosition, hash_of
+from raftsafe.node.audit.sink import AppendFile, Output, Sink
 
 from .... import waiting
 

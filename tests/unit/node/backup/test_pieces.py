@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.backup import pieces
-from node.backup.pieces import PIECE_BYTES, Opener, Sealer
-from node.crypto.primitives import TAG_BYTES
-from node.errors import Rejected
+from raftsafe.model.errors import Rejected
+from raftsafe.node.backup import pieces
+from raftsafe.node.backup.pieces import PIECE_BYTES, Opener, Sealer
+from raftsafe.node.crypto.primitives import TAG_BYTES
 
 KEY, HEADER = bytes(range(32)), b"a header\n"
 SIZES = st.sampled_from([0, 1, PIECE_BYTES - 1, PIECE_BYTES, PIECE_BYTES + 1, 2 * PIECE_BYTES, 2 * PIECE_BYTES + 7])

@@ -8,15 +8,15 @@ from typing import Any
 
 import pytest
 
-from node.backup import header as head
-from node.backup.header import Header, StoreKeys
-from node.backup.reader import BackupReader, BackupVerifier, encrypt_backup, verify_file
-from node.crypto.keyring import Keyring
-from node.crypto.primitives import KEY_BYTES
-from node.crypto.rootkey import RootKey
-from node.errors import Rejected
-from node.store import commands
-from node.store.command_bytes import encode
+from raftsafe.model.errors import Rejected
+from raftsafe.node.backup import header as head
+from raftsafe.node.backup.header import Header, StoreKeys
+from raftsafe.node.backup.reader import BackupReader, BackupVerifier, encrypt_backup, verify_file
+from raftsafe.node.crypto.keyring import Keyring
+from raftsafe.node.crypto.primitives import KEY_BYTES
+from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
 
 from ....fakes.stores import new_store
 

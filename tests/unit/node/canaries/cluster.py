@@ -11,18 +11,18 @@ from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any
 
-from node.api import views
-from node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, CanaryDriver
-from node.canaries.observer import PodObserver
-from node.delivery.receipts import Receipt
-from node.delivery.rollout import standing_of
-from node.delivery.subscriber import Subscriber, Subscription
-from node.kube.kube_api import ApiUnavailable
-from node.store import commands as c
-from node.store.levels import NEWEST
-from node.store.records import Record
-from sidecar.wire import messages as m
-from sidecar.wire import names
+from raftsafe.node.api import views
+from raftsafe.node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, CanaryDriver
+from raftsafe.node.canaries.observer import PodObserver
+from raftsafe.node.delivery.receipts import Receipt
+from raftsafe.node.delivery.rollout import standing_of
+from raftsafe.node.delivery.subscriber import Subscriber, Subscription
+from raftsafe.node.kube.kube_api import ApiUnavailable
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.levels import NEWEST
+from raftsafe.node.store.records import Record
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire import names
 
 from .world import NAME, NODES, World
 

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.model.attributes import NONE
-from node.store.canary import Canary
-from node.store.records import Record, Version
+from raftsafe.model.attributes import NONE
+from raftsafe.node.store.canary import Canary
+from raftsafe.node.store.records import Record, Version
 
 CONTENT: dict[str, Any] = {"fields": (("value", 1),), "generation": 1, "write_id": b"w", "sealed": b"s"}
 

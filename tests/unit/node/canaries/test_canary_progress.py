@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.canaries._undo import Undo
-from node.canaries.progress import (
+from raftsafe.model.api.answers import blamed_namespace
+from raftsafe.node.canaries.progress import (
     MIN_WAVE_SECONDS,
     NO_POD_SECONDS,
     POD_GONE_SECONDS,
@@ -17,9 +17,9 @@ from node.canaries.progress import (
     CanaryProgress,
     Rollback,
 )
-from node.canaries.report import CanaryReport, Failure, WaitingPod
-from node.model.answers import blamed_namespace
-from node.store.canary import OVER, POD_NUMBERS
+from raftsafe.node.canaries.report import CanaryReport, Failure, WaitingPod
+from raftsafe.node.canaries.undo import Undo
+from raftsafe.node.store.canary import OVER, POD_NUMBERS
 
 QUIET = CanaryReport(
     index=10,

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from node.certificates.trials import TrialChecker
-from node.store import commands as c
-from node.store.proposing import promotion
+from raftsafe.node.certificates.trials import TrialChecker
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.proposing import promotion
 
 from .cluster import Cluster, Pod
 from .world import NAME, open_value

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.canaries.cut_off import connected_pods
+from raftsafe.node.canaries.cut_off import connected_pods
 
 from .cluster import Cluster, Pod
 from .shop import Shop, Workload, cut_off, wait_long

@@ -11,14 +11,14 @@ from typing import Any
 
 import pytest
 
-from node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, NODE_AWAY_SECONDS
-from node.canaries.recipients import MAX_RECIPIENTS, find_trial_pods
-from node.certificates.trials import TrialChecker
-from node.delivery.receipts import Receipt
-from node.delivery.rollout import RECEIPTS_PER_TURN
-from node.store import commands as c
-from node.store.levels import NEWEST
-from node.store.records import Record
+from raftsafe.node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, NODE_AWAY_SECONDS
+from raftsafe.node.canaries.recipients import MAX_RECIPIENTS, find_trial_pods
+from raftsafe.node.certificates.trials import TrialChecker
+from raftsafe.node.delivery.receipts import Receipt
+from raftsafe.node.delivery.rollout import RECEIPTS_PER_TURN
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.levels import NEWEST
+from raftsafe.node.store.records import Record
 
 from .world import NAME, NODES, World, having
 

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from node.api import views
-from node.model.levels import Level
-from node.model.workloads import RESTARTED_AT
-from node.store.levels import NEWEST
-from statefulset.controller.restarting import canary as restart_canary
+from raftsafe.control.controller.restarting import canary as restart_canary
+from raftsafe.model.kube.workloads import RESTARTED_AT
+from raftsafe.model.levels import Level
+from raftsafe.node.api import views
+from raftsafe.node.store.levels import NEWEST
 
 from .cluster import Cluster, Pod, timestamp
 from .world import NODES

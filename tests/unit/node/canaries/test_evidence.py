@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from node.store.proposing import promotion
+from raftsafe.node.store.proposing import promotion
 
 from .cluster import Cluster, Pod, timestamp
 

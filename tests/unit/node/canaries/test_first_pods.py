@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from node.delivery import policy
-from node.model.levels import Level
-from node.store import commands as c
-from node.store.levels import NEWEST, RELEASES
+from raftsafe.model.levels import Level
+from raftsafe.node.delivery import policy
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.levels import NEWEST, RELEASES
 
 from .shop import STEP_SECONDS, Shop, Workload
 from .world import NAME

@@ -8,13 +8,13 @@ import logging
 import pytest
 from msgspec.structs import replace
 
-from node.canaries.driver import FIRST_REPORT_DELAY_SECONDS
-from node.canaries.progress import NO_POD_SECONDS, POD_GONE_SECONDS, PROGRESS_TIMEOUT_SECONDS
-from node.model.answers import blamed_namespace
-from node.store import commands as c
-from node.store.canary import MAX_PODS
-from sidecar.settings.notify_rule import RESTART_DUE
-from sidecar.wire import messages as m
+from raftsafe.model.api.answers import blamed_namespace
+from raftsafe.node.canaries.driver import FIRST_REPORT_DELAY_SECONDS
+from raftsafe.node.canaries.progress import NO_POD_SECONDS, POD_GONE_SECONDS, PROGRESS_TIMEOUT_SECONDS
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.canary import MAX_PODS
+from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
+from raftsafe.sidecar.wire import messages as m
 
 from .world import NAME, NODES, World, having
 

@@ -116,7 +116,7 @@ def test_sidecars_decide_while_the_api_server_is_down(unwell: str, outcome: str)
 
 
 def test_pod_is_not_dismissed_by_a_list_from_before_it_had_the_version(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.canaries.observer.PAUSE_SECONDS", 30)  # as with a slow API server
+    monkeypatch.setattr("raftsafe.node.canaries.observer.PAUSE_SECONDS", 30)  # as with a slow API server
     cluster = Cluster()
     pod = cluster.create("web-0", restart=False).start(ready=False)
     cluster.step(5)

@@ -8,18 +8,18 @@ import msgpack
 import pytest
 from msgspec.structs import replace
 
-from node.canaries._hold_facts import Holds
-from node.canaries._seen import Seen
-from node.canaries.health import Listing
-from node.canaries.recipients import TrialPods
-from node.canaries.report import build_report
-from node.canaries.trial import Trial
-from node.kube.census import Census
-from node.model.answers import blamed_namespace
-from node.model.levels import Level
-from node.store import commands, snapshot
-from node.store.rotation import NEXT, PREVIOUS, Rotation
-from node.store.store import Store
+from raftsafe.model.api.answers import blamed_namespace
+from raftsafe.model.levels import Level
+from raftsafe.node.canaries.health import Listing
+from raftsafe.node.canaries.hold_facts import Holds
+from raftsafe.node.canaries.recipients import TrialPods
+from raftsafe.node.canaries.report import build_report
+from raftsafe.node.canaries.seen import Seen
+from raftsafe.node.canaries.trial import Trial
+from raftsafe.node.kube.census import Census
+from raftsafe.node.store import commands, snapshot
+from raftsafe.node.store.rotation import NEXT, PREVIOUS, Rotation
+from raftsafe.node.store.store import Store
 
 from .holding import REFUSED, REJECTED, Web, set_sidecar_ready
 from .shop import Shop, Workload, cut_off

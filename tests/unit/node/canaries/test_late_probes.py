@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from node.api import views
-from node.kube import _health
-from node.model._pod import decode
+from raftsafe.model.kube.pod import decode
+from raftsafe.node.api import views
+from raftsafe.node.kube import health
 
 from .cluster import Cluster, Pod
 
@@ -109,6 +109,6 @@ def test_probes_beyond_the_limit_are_recorded_as_not_proved() -> None:
 def test_containers_that_fail_together_are_restarted_in_turn() -> None:
     def seconds(count: int) -> float:
         containers = [{"name": f"app{number}", **LIVE} for number in range(count)]
-        return _health.probe_times(decode({"spec": {"containers": containers}})).after_change
+        return health.probe_times(decode({"spec": {"containers": containers}})).after_change
 
     assert seconds(2) - seconds(1) >= 30

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from node.certificates.trials import TrialChecker
-from node.store import commands as c
+from raftsafe.node.certificates.trials import TrialChecker
+from raftsafe.node.store import commands as c
 
 from .cluster import Pod
 from .shop import Shop, Workload

@@ -6,7 +6,7 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
-from node.canaries.observer import MAX_PAUSE_SECONDS, PodObserver
+from raftsafe.node.canaries.observer import MAX_PAUSE_SECONDS, PodObserver
 
 from ....fakes.manual_clock import ManualClock
 from .cluster import Cluster

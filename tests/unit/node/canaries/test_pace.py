@@ -8,10 +8,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.canaries import driver as canary_driver
-from node.delivery.first_set import MAX_ADMISSION_SECONDS
-from node.store import commands
-from node.store.canary import FirstPod
+from raftsafe.node.canaries import driver as canary_driver
+from raftsafe.node.delivery.first_set import MAX_ADMISSION_SECONDS
+from raftsafe.node.store import commands
+from raftsafe.node.store.canary import FirstPod
 
 from .world import NAME, World
 

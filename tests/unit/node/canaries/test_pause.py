@@ -6,11 +6,11 @@ import random
 
 import pytest
 
-from node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, MAX_ACTIVE_CANARIES, MAX_PAUSED_CANARIES
-from node.model.evidence import MIN_WAVE_SECONDS
-from node.model.levels import Level
-from node.store import commands as c
-from node.store.proposing import promotion
+from raftsafe.model.api.evidence import MIN_WAVE_SECONDS
+from raftsafe.model.levels import Level
+from raftsafe.node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, MAX_ACTIVE_CANARIES, MAX_PAUSED_CANARIES
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.proposing import promotion
 
 from .cluster import Cluster, Pod
 from .shop import STEP_SECONDS, Shop, Workload, cut_off, wait_long

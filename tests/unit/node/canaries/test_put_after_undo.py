@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.store import commands
+from raftsafe.node.store import commands
 
 from .cluster import Pod
 from .holding import REJECTED, Web

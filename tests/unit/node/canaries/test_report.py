@@ -7,7 +7,8 @@ from typing import Any
 import msgpack
 import pytest
 
-from node.canaries.report import (
+from raftsafe.model.api.answers import Standing
+from raftsafe.node.canaries.report import (
     MAX_MESSAGE_CHARACTERS,
     MAX_REPORTED_PODS,
     CanaryReport,
@@ -18,8 +19,7 @@ from node.canaries.report import (
     parse_report,
     quarter_bound,
 )
-from node.model.answers import Standing
-from node.store.canary import POD_NUMBERS, pod_number
+from raftsafe.node.store.canary import POD_NUMBERS, pod_number
 
 
 def pod(name: str, **changes: Any) -> Standing:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS
-from node.store import commands as c
+from raftsafe.node.canaries.progress import PROGRESS_TIMEOUT_SECONDS
+from raftsafe.node.store import commands as c
 
 from .cluster import Cluster, Pod, admitted, first_wave
 from .world import NAME

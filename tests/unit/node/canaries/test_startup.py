@@ -8,17 +8,17 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.canaries.health import MIN_STARTUP_SECONDS, Listing
-from node.canaries.progress import NO_POD_SECONDS, PROGRESS_TIMEOUT_SECONDS, Admission
-from node.canaries.recipients import TrialPods
-from node.canaries.report import build_report
-from node.canaries.startup import STALLED_SECONDS
-from node.canaries.trial import Trial
-from node.kube.census import Census
-from node.model.levels import Level
-from node.store.canary import OVER
-from node.store.records import Record
-from node.store.rotation import NEXT, PREVIOUS, Rotation
+from raftsafe.model.levels import Level
+from raftsafe.node.canaries.health import MIN_STARTUP_SECONDS, Listing
+from raftsafe.node.canaries.progress import NO_POD_SECONDS, PROGRESS_TIMEOUT_SECONDS, Admission
+from raftsafe.node.canaries.recipients import TrialPods
+from raftsafe.node.canaries.report import build_report
+from raftsafe.node.canaries.startup import STALLED_SECONDS
+from raftsafe.node.canaries.trial import Trial
+from raftsafe.node.kube.census import Census
+from raftsafe.node.store.canary import OVER
+from raftsafe.node.store.records import Record
+from raftsafe.node.store.rotation import NEXT, PREVIOUS, Rotation
 
 from .cluster import Cluster, admitted, restarting
 

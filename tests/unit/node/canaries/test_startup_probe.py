@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from node.rotations import pod_status
+from raftsafe.node.rotations import pod_status
 
 CREATED, STARTED, ENDED = (f"2026-01-01T00:00:{second}Z" for second in (10, 12, 30))
 

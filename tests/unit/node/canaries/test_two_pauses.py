@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from node.store import commands
+from raftsafe.node.store import commands
 
 from .holding import Web
 from .shop import STEP_SECONDS, Shop, Workload

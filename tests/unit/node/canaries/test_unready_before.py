@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.store import commands as c
+from raftsafe.node.store import commands as c
 
 from .cluster import Cluster
 from .shop import Shop, Workload, wait_long

@@ -9,8 +9,8 @@ from collections.abc import Callable
 
 import pytest
 
-from node.canaries.health import MIN_STARTUP_SECONDS
-from node.canaries.progress import PROGRESS_TIMEOUT_SECONDS
+from raftsafe.node.canaries.health import MIN_STARTUP_SECONDS
+from raftsafe.node.canaries.progress import PROGRESS_TIMEOUT_SECONDS
 
 from .cluster import Cluster, Pod, admitted, first_wave, restarting
 from .shop import STEP_SECONDS, Shop, Workload

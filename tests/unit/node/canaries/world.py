@@ -10,21 +10,21 @@ from typing import Any
 
 import msgpack
 
-from node.audit.audit_log import NodeAudit
-from node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, CanaryDriver
-from node.committer import Committer
-from node.delivery.receipts import Receipt
-from node.delivery.rollout import standing_of
-from node.errors import Retry
-from node.model.answers import Standing
-from node.staleness import StalenessAnnouncer
-from node.store import commands as c
-from node.store.canary import pod_number
-from node.store.command_bytes import encode
-from node.store.levels import NEWEST, RELEASES
-from node.store.records import Record
-from node.store.store import Store
-from sidecar.wire import messages as m
+from raftsafe.model.api.answers import Standing
+from raftsafe.model.errors import Retry
+from raftsafe.node.audit.audit_log import NodeAudit
+from raftsafe.node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, CanaryDriver
+from raftsafe.node.delivery.receipts import Receipt
+from raftsafe.node.delivery.rollout import standing_of
+from raftsafe.node.raft.staleness import StalenessAnnouncer
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.canary import pod_number
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.levels import NEWEST, RELEASES
+from raftsafe.node.store.records import Record
+from raftsafe.node.store.store import Store
+from raftsafe.node.writes.committer import Committer
+from raftsafe.sidecar.wire import messages as m
 
 from ....fakes.records import built
 

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.certificates import checks, contents, pairs
+from raftsafe.node.certificates import checks, contents, pairs
 
 from ....fakes.certificates import DAY_MS, NOW_MS, issue
 from .samples import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 
-from node.certificates import checks, contents, pairs
+from raftsafe.node.certificates import checks, contents, pairs
 
 from ....fakes.certificates import DAY_MS, NOW_MS, issue
 from .samples import GUESSED, MIDDLE, MISMATCHED, OLD_ROOT, ORDINARY, OTHER, ROOT, RSA, SELF_SIGNED, as_json

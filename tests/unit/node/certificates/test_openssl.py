@@ -12,7 +12,7 @@ import ssl
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat, PublicFormat
 
-from node.certificates import checks
+from raftsafe.node.certificates import checks
 
 from ....fakes.certificates import NOW_MS, issue
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from node.crypto.identity import create_identity
-from node.crypto.rootkey import RootKey
+from raftsafe.node.crypto.identity import create_identity
+from raftsafe.node.crypto.rootkey import RootKey
 
 
 @pytest.fixture

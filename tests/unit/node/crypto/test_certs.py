@@ -13,9 +13,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
-from node.crypto import certs
-from node.crypto.certs import Authority, client_context, new_authority, renew, server_context
-from node.errors import Fatal
+from raftsafe.model.errors import Fatal
+from raftsafe.node.crypto import certs
+from raftsafe.node.crypto.certs import Authority, client_context, new_authority, renew, server_context
 
 from .handshakes import handshake
 
@@ -127,7 +127,7 @@ def test_renewal_works_without_root_and_with_the_process_closed_to_debuggers(ide
     code = (
         "import ctypes, os, sys\n"
         "from pathlib import Path\n"
-        "from node.crypto.certs import Authority, renew, server_context\n"
+        "from raftsafe.node.crypto.certs import Authority, renew, server_context\n"
         "authority = Authority.load(Path(sys.argv[1]), 'server')\n"
         "server_context(authority.issue(['x']))  # imports what it needs while it may read the interpreter's folder\n"
         "if os.getuid() == 0: os.setgroups([]); os.setresgid(65534, 65534, 65534); os.setresuid(65534, 65534, 65534)\n"

@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from node.crypto.envelope import FileKeys
-from node.crypto.rootkey import RootKey
-from node.errors import Fatal
+from raftsafe.model.errors import Fatal
+from raftsafe.node.crypto.envelope import FileKeys
+from raftsafe.node.crypto.rootkey import RootKey
 
 
 def test_record_decrypts_only_at_its_position_in_its_file(root: RootKey) -> None:

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from node.crypto.identity import create_identity, describe, load, store
-from node.crypto.rootkey import RootKey
-from node.errors import Fatal
+from raftsafe.model.errors import Fatal
+from raftsafe.node.crypto.identity import create_identity, describe, load, store
+from raftsafe.node.crypto.rootkey import RootKey
 
 
 def test_describe_returns_ids_and_fingerprints_without_keys(tmp_path):
@@ -39,7 +39,7 @@ def test_describe_fails_for_an_incomplete_identity(tmp_path, name):
 
 def test_show_identity_command_prints_the_description_or_fails(tmp_path):
     create_identity(tmp_path / "a", "raftsafe")
-    command = [sys.executable, "-m", "node", "show-identity"]
+    command = [sys.executable, "-m", "raftsafe.node", "show-identity"]
     shown = subprocess.run([*command, str(tmp_path / "a")], capture_output=True, text=True, check=True)
     assert json.loads(shown.stdout) == describe(tmp_path / "a") and shown.stderr == ""
     lost = subprocess.run([*command, str(tmp_path / "none")], capture_output=True, text=True, check=False)
@@ -65,7 +65,7 @@ def test_exactly_one_concurrent_caller_creates_the_identity(tmp_path: Path) -> N
 def test_concurrent_processes_create_one_identity_and_all_use_it(tmp_path: Path) -> None:
     folder = tmp_path / "deep" / "identity"
     code = (
-        "import sys; from pathlib import Path; from node.crypto.identity import create_identity; from node.crypto.rootkey import RootKey\n"
+        "import sys; from pathlib import Path; from raftsafe.node.crypto.identity import create_identity; from raftsafe.node.crypto.rootkey import RootKey\n"
         "made = create_identity(Path(sys.argv[1]), 'c1'); print(made, RootKey.load(Path(sys.argv[1])).id)"
     )
     started = [

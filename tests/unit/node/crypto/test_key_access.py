@@ -27,13 +27,13 @@ def test_contracts_fail_when_an_unlisted_module_imports_the_decryptor_or_the_key
 
     assert lint().returncode == 0
     (tmp_path / "node/api/unlisted.py").write_text(
-        "import node.crypto.decryptor\nimport node.crypto.keyring\nimport node.crypto.sealing\n"
+        "import raftsafe.node.crypto.decryptor\nimport raftsafe.node.crypto.keyring\nimport raftsafe.node.crypto.sealing\n"
     )
     result = lint()
     assert result.returncode == 1
-    assert "node.api.unlisted -> node.crypto.decryptor" in result.stdout
-    assert "node.api.unlisted -> node.crypto.keyring" in result.stdout
-    assert "node.api.unlisted -> node.crypto.sealing" in result.stdout
+    assert "raftsafe.node.api.unlisted -> raftsafe.node.crypto.decryptor" in result.stdout
+    assert "raftsafe.node.api.unlisted -> raftsafe.node.crypto.keyring" in result.stdout
+    assert "raftsafe.node.api.unlisted -> raftsafe.node.crypto.sealing" in result.stdout
 
 
 def test_only_modules_in_the_contract_call_a_decrypting_method():
@@ -43,9 +43,9 @@ def test_only_modules_in_the_contract_call_a_decrypting_method():
     callers = {
         ".".join(path.relative_to(ROOT).with_suffix("").parts)
         for path in (ROOT / "node").rglob("*.py")
-        if path.parent != ROOT / "node/crypto" and _calls_decrypting_method(path.read_text("utf-8"))
+        if path.parent != ROOT / "node/raftsafe/node/crypto" and _calls_decrypting_method(path.read_text("utf-8"))
     }
-    assert "node.delivery.secret_frames" in callers
+    assert "raftsafe.node.delivery.secret_frames" in callers
     assert callers - set(allowed) == set()
 
 
@@ -56,7 +56,12 @@ def test_only_listed_modules_use_the_private_sealing_key():
         for path in (ROOT / "node").rglob("*.py")
         if re.search(r"(?<!crypto)\.sealing\b(?!\.public\b)", path.read_text("utf-8"))
     }
-    assert users == {"node/api/apply.py", "node/api/restore.py", "node/app.py", "node/keys/node_keys.py"}
+    assert users == {
+        "node/raftsafe/node/api/apply.py",
+        "node/raftsafe/node/api/restore.py",
+        "node/raftsafe/node/app.py",
+        "node/raftsafe/node/keys/node_keys.py",
+    }
 
 
 def _calls_decrypting_method(source: str) -> bool:

@@ -4,10 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.crypto.keyring import Keyring
-from node.crypto.primitives import NotAuthentic
-from node.crypto.rootkey import RootKey
-from node.errors import Fatal, Retry
+from raftsafe.model.errors import Fatal, Retry
+from raftsafe.node.crypto.keyring import Keyring
+from raftsafe.node.crypto.primitives import NotAuthentic
+from raftsafe.node.crypto.rootkey import RootKey
 
 ROOT = RootKey(b"r" * 32)
 

@@ -4,7 +4,7 @@ import hmac
 
 import pytest
 
-from node.crypto.primitives import Aead, Derivation, NotAuthentic, derive
+from raftsafe.node.crypto.primitives import Aead, Derivation, NotAuthentic, derive
 
 
 def test_aead_decrypts_only_unmodified_data_in_the_same_context() -> None:

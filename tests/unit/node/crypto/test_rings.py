@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from node.clock import SystemClock
-from node.crypto import rings
-from node.crypto.envelope import FileKeys
-from node.crypto.identity import load, store
-from node.crypto.rings import KINDS, PEER_CA, ROOT, SEALING, SERVER_CA, Rings
-from node.crypto.rootkey import RootKey
-from node.errors import Fatal, Rejected
-from node.keys.node_keys import TlsContexts
+from raftsafe.model.errors import Fatal, Rejected
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.crypto import rings
+from raftsafe.node.crypto.envelope import FileKeys
+from raftsafe.node.crypto.identity import load, store
+from raftsafe.node.crypto.rings import KINDS, PEER_CA, ROOT, SEALING, SERVER_CA, Rings
+from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.keys.node_keys import TlsContexts
 
 from .handshakes import handshake
 

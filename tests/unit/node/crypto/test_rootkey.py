@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from node.crypto.rootkey import RootKey
-from node.errors import Fatal
+from raftsafe.model.errors import Fatal
+from raftsafe.node.crypto.rootkey import RootKey
 
 
 def test_wrapped_key_unwraps_only_for_its_purpose(root: RootKey) -> None:

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from node.crypto.identity import create_identity
-from node.crypto.primitives import NotAuthentic
-from node.crypto.sealing import SealKey, new_seal_key
-from node.errors import Fatal
-from statefulset.cli.sealing import seal
+from raftsafe.cli.sealing import seal
+from raftsafe.model.errors import Fatal
+from raftsafe.node.crypto.identity import create_identity
+from raftsafe.node.crypto.primitives import NotAuthentic
+from raftsafe.node.crypto.sealing import SealKey, new_seal_key
 
 VECTOR = json.loads((Path(__file__).parents[3] / "vectors" / "sealed.json").read_text())
 

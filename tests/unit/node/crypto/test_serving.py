@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from node.crypto.certs import serving_certificate, serving_certificate_json
-from node.errors import Fatal, Rejected
+from raftsafe.model.errors import Fatal, Rejected
+from raftsafe.node.crypto.certs import serving_certificate, serving_certificate_json
 
 
 def handshake(tmp_path: Path, made: dict, name: str) -> None:
@@ -69,7 +69,7 @@ def test_error_messages_contain_no_key() -> None:
 
 
 def test_serving_certificate_command_works_as_a_process() -> None:
-    command = [sys.executable, "-m", "node", "serving-certificate"]
+    command = [sys.executable, "-m", "raftsafe.node", "serving-certificate"]
     done = subprocess.run(command, input='{"names": ["localhost"]}', capture_output=True, text=True, check=True)
     assert json.loads(done.stdout)["certificate"].startswith("-----BEGIN CERTIFICATE-----")
     wrong = subprocess.run(command, input="nonsense", capture_output=True, text=True, check=False)

@@ -13,13 +13,13 @@ from typing import Any
 import pytest
 import uvloop
 
-from node.clock import SystemClock
-from node.delivery.connection import Limits
-from node.delivery.server import DeliveryServer
-from node.errors import Rejected
-from node.tokens.verify import Workload
-from sidecar.wire import messages as m
-from sidecar.wire.protocol import VERSIONS, ClientProtocol
+from raftsafe.model.errors import Rejected
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.delivery.connection import Limits
+from raftsafe.node.delivery.server import DeliveryServer
+from raftsafe.node.tokens.verify import Workload
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.protocol import VERSIONS, ClientProtocol
 
 from ....fakes.records import Record
 from .world import World, identity

@@ -21,13 +21,13 @@ import msgpack
 import trustme
 import uvloop
 
-from node.clock import SystemClock
-from node.delivery.connection import Limits
-from node.delivery.hub import Hub
-from node.delivery.server import DeliveryServer
-from node.model.attributes import NONE
-from sidecar.wire import messages as m
-from sidecar.wire.protocol import ClientProtocol
+from raftsafe.model.attributes import NONE
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.delivery.connection import Limits
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.delivery.server import DeliveryServer
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.protocol import ClientProtocol
 
 from ....waiting import eventually
 

@@ -6,10 +6,10 @@ import random
 
 import pytest
 
-from node.delivery.balance import RETRY_SECONDS, SETTLE_SECONDS, Balancer, Load, may_move, parse_load
-from node.delivery.members import ROUND_SECONDS
-from node.store.rotation import NEXT, Rotation
-from sidecar.wire import messages as m
+from raftsafe.node.delivery.balance import RETRY_SECONDS, SETTLE_SECONDS, Balancer, Load, may_move, parse_load
+from raftsafe.node.delivery.members import ROUND_SECONDS
+from raftsafe.node.store.rotation import NEXT, Rotation
+from raftsafe.sidecar.wire import messages as m
 
 
 class Cluster:

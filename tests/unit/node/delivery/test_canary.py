@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.canaries.recipients import find_trial_pods
-from node.delivery.receipts import Receipt
-from node.delivery.rollout import ASSUME_HEALTHY_AFTER_MS, SHUTDOWN_GRACE_MS, standing_of
-from node.model.attributes import NONE
-from node.store.canary import Canary
-from sidecar.wire import messages as m
+from raftsafe.model.attributes import NONE
+from raftsafe.node.canaries.recipients import find_trial_pods
+from raftsafe.node.delivery.receipts import Receipt
+from raftsafe.node.delivery.rollout import ASSUME_HEALTHY_AFTER_MS, SHUTDOWN_GRACE_MS, standing_of
+from raftsafe.node.store.canary import Canary
+from raftsafe.sidecar.wire import messages as m
 
 NOW = 1_000_000
 REFUSED = "POST http://127.0.0.1/reload: connection refused"

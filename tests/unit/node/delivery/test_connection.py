@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from node.delivery.connection import WRITE_CHUNK_BYTES, Connection
-from sidecar.wire import frames
-from sidecar.wire import messages as m
+from raftsafe.node.delivery.connection import WRITE_CHUNK_BYTES, Connection
+from raftsafe.sidecar.wire import frames
+from raftsafe.sidecar.wire import messages as m
 
 from .transport import Transport
 

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from node.delivery.explain import Explainer, explain
-from node.delivery.policy import Allowed, Denied, check_access
+from raftsafe.node.delivery.explain import Explainer, explain
+from raftsafe.node.delivery.policy import Allowed, Denied, check_access
 
 from ....fakes.manual_clock import ManualClock
 

@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from node.delivery.first_set import MAX_WAIT_SECONDS, FirstSet
-from node.errors import Retry
-from sidecar.wire import messages as m
+from raftsafe.model.errors import Retry
+from raftsafe.node.delivery.first_set import MAX_WAIT_SECONDS, FirstSet
+from raftsafe.sidecar.wire import messages as m
 
 from .world import identity
 
@@ -120,7 +120,7 @@ async def test_applier_never_starts_from_a_node_that_is_not_up_to_date():
 
 @pytest.mark.parametrize(("decided_after", "seconds"), [(0, 0), (3, 3), (99, 29)])
 async def test_new_pod_waits_until_a_canary_has_chosen_but_not_for_long(monkeypatch, decided_after, seconds):
-    monkeypatch.setattr("node.delivery.first_set._ADMISSION_POLL_SECONDS", 0)
+    monkeypatch.setattr("raftsafe.node.delivery.first_set._ADMISSION_POLL_SECONDS", 0)
     node = Node()
     node.current = True
     node._first_set = FirstSet(node.confirm, lambda: False, node, awaits_first_pod=lambda *_: node.time < decided_after)

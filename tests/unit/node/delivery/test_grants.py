@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from node.delivery.indexes import MAX_GRANTS_IN_TUPLE, GrantIndex, MultiMap, WideGrants
+from raftsafe.node.delivery.indexes import MAX_GRANTS_IN_TUPLE, GrantIndex, MultiMap, WideGrants
 
 
 def test_index_finds_the_secrets_granted_to_a_workload():

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from node.delivery.connection import Connection
-from node.errors import Retry
-from sidecar.wire import messages as m
+from raftsafe.model.errors import Retry
+from raftsafe.node.delivery.connection import Connection
+from raftsafe.sidecar.wire import messages as m
 
 pytestmark = pytest.mark.asyncio(loop_factories=["asyncio", "uvloop"])
 

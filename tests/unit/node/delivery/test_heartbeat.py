@@ -5,9 +5,9 @@ import itertools
 
 import pytest
 
-from node.delivery import heartbeat
-from sidecar.link.health import PING_AFTER_INTERVALS
-from sidecar.wire import messages as m
+from raftsafe.node.delivery import heartbeat
+from raftsafe.sidecar.link.health import PING_AFTER_INTERVALS
+from raftsafe.sidecar.wire import messages as m
 
 pytestmark = pytest.mark.asyncio(loop_factories=["asyncio", "uvloop"])
 

@@ -5,10 +5,10 @@ import dataclasses
 
 import pytest
 
-from node.delivery.connection import Limits
-from node.delivery.greeter import HelloCheck
-from node.errors import Rejected, Retry
-from sidecar.wire import messages as m
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.node.delivery.connection import Limits
+from raftsafe.node.delivery.greeter import HelloCheck
+from raftsafe.sidecar.wire import messages as m
 
 
 def hello(index=1, versions=(1,)):

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.delivery.subscriber import MAX_PENDING_NAMES
-from sidecar.wire import messages as m
+from raftsafe.node.delivery.subscriber import MAX_PENDING_NAMES
+from raftsafe.sidecar.wire import messages as m
 
 
 def test_a_new_sidecar_gets_exactly_what_is_granted(world):

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from node.delivery.receipts import DEPARTED_RETENTION_MS
-from sidecar.wire import messages as m
+from raftsafe.node.delivery.receipts import DEPARTED_RETENTION_MS
+from raftsafe.sidecar.wire import messages as m
 
 
 def test_receipts_say_who_has_what(world):

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from node.crypto.keyring import Keyring
-from node.crypto.rootkey import RootKey
-from node.delivery.hub import Hub
-from node.delivery.subscriber import Send, Subscription
-from node.store import commands
-from node.store.command_bytes import encode
-from node.store.store import Store
-from sidecar.wire import messages as m
-from sidecar.wire.frames import FrameReader
+from raftsafe.node.crypto.keyring import Keyring
+from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.delivery.subscriber import Send, Subscription
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.store import Store
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import FrameReader
 
 from ....fakes.records import built
 from ....fakes.stores import new_store

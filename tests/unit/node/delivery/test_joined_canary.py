@@ -7,9 +7,9 @@ from typing import Any
 import msgpack
 import pytest
 
-from node.delivery.hub import Hub
-from node.store import commands as c
-from sidecar.wire import messages as m
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.store import commands as c
+from raftsafe.sidecar.wire import messages as m
 
 from ..canaries.world import NAME
 from ..canaries.world import World as StoreWorld

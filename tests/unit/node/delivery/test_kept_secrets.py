@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import pytest
 
-from node.delivery.rollout import concerns, standing_of
-from sidecar.files.inventory import Inventory, SavedState
-from sidecar.wire import messages as m
+from raftsafe.node.delivery.rollout import concerns, standing_of
+from raftsafe.sidecar.files.inventory import Inventory, SavedState
+from raftsafe.sidecar.wire import messages as m
 
 OURS, OTHERS = ("shop/web",), ("shop/api",)
 WITHDRAWALS = {

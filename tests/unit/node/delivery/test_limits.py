@@ -1,11 +1,11 @@
 from __future__ import annotations
 
-from node.delivery.connection import Limits
-from node.delivery.heartbeat import BEATS_PER_HUB_TICK
-from node.delivery.roster import BUCKETS
-from sidecar import session
-from sidecar.link import health
-from sidecar.wire import frames, messages
+from raftsafe.node.delivery.connection import Limits
+from raftsafe.node.delivery.heartbeat import BEATS_PER_HUB_TICK
+from raftsafe.node.delivery.roster import BUCKETS
+from raftsafe.sidecar import session
+from raftsafe.sidecar.link import health
+from raftsafe.sidecar.wire import frames, messages
 
 
 def test_a_greeting_ends_before_the_sidecar_gives_up():

@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from node.clock import SystemClock
-from node.delivery import rollout
-from node.delivery.orphans import Orphans, pack
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.delivery import rollout
+from raftsafe.node.delivery.orphans import Orphans, pack
 
 PODS = 100
 PER_TURN = 10

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.delivery import orphans
-from node.delivery.balance import SETTLE_SECONDS
-from node.delivery.members import SLOW_FAILOVER_SECONDS, Members
-from node.errors import Retry
-from sidecar.wire import messages as m
+from raftsafe.model.errors import Retry
+from raftsafe.node.delivery import orphans
+from raftsafe.node.delivery.balance import SETTLE_SECONDS
+from raftsafe.node.delivery.members import SLOW_FAILOVER_SECONDS, Members
+from raftsafe.sidecar.wire import messages as m
 
 
 class Node:

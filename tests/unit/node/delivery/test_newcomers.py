@@ -9,12 +9,12 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from node.delivery import policy
-from node.delivery.first_set import FirstSet, Newcomers
-from node.errors import Retry
-from node.kube.kube_api import ApiUnavailable
-from node.tokens.verify import Workload as Identity
-from sidecar.wire import messages as m
+from raftsafe.model.errors import Retry
+from raftsafe.node.delivery import policy
+from raftsafe.node.delivery.first_set import FirstSet, Newcomers
+from raftsafe.node.kube.kube_api import ApiUnavailable
+from raftsafe.node.tokens.verify import Workload as Identity
+from raftsafe.sidecar.wire import messages as m
 
 from ..canaries.shop import Shop, Workload
 
@@ -52,8 +52,8 @@ async def is_up_to_date(timeout):
     ],
 )
 async def test_only_a_newer_pod_of_the_same_workload_waits(monkeypatch, owner, is_newer, trouble, waits):
-    monkeypatch.setattr("node.delivery.first_set._ADMISSION_POLL_SECONDS", 0)
-    monkeypatch.setattr("node.delivery.first_set._LOOKUP_SECONDS", 0.01)
+    monkeypatch.setattr("raftsafe.node.delivery.first_set._ADMISSION_POLL_SECONDS", 0)
+    monkeypatch.setattr("raftsafe.node.delivery.first_set._LOOKUP_SECONDS", 0.01)
     record, newest = await asyncio.to_thread(open_vacancy)
     metadata = {
         "name": f"{owner}-5d8f-x",

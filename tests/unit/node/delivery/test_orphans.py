@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.delivery.orphans import Orphans, pack
+from raftsafe.node.delivery.orphans import Orphans, pack
 
 NAME = st.text("abc-.0", min_size=1, max_size=8)
 

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.delivery import policy
+from raftsafe.node.delivery import policy
 
 
 @pytest.mark.parametrize("grant", ["shop/web", "shop/*", "*/web", "*/*"])

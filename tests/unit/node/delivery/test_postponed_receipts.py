@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from node.delivery import hub_runner
-from node.delivery.hub import Hub
-from sidecar.wire import messages as m
+from raftsafe.node.delivery import hub_runner
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.sidecar.wire import messages as m
 
 from ....waiting import eventually
 

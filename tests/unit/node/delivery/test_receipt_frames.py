@@ -6,10 +6,10 @@ import random
 
 import pytest
 
-from node.delivery.receipt_frames import decode_receipt
-from sidecar.wire import messages as m
-from sidecar.wire.frames import ProtocolError
-from sidecar.wire.protocol import VERSIONS, ServerProtocol
+from raftsafe.node.delivery.receipt_frames import decode_receipt
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import ProtocolError
+from raftsafe.sidecar.wire.protocol import VERSIONS, ServerProtocol
 
 NOW_MS = 1_800_000_000_000
 

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from node.delivery import receipts
-from node.delivery.receipts import DEPARTED_RETENTION_MS, Departed, Receipt
-from node.delivery.volume_budget import VolumeBudget
-from sidecar.wire.messages import Report
+from raftsafe.node.delivery import receipts
+from raftsafe.node.delivery.receipts import DEPARTED_RETENTION_MS, Departed, Receipt
+from raftsafe.node.delivery.volume_budget import VolumeBudget
+from raftsafe.sidecar.wire.messages import Report
 
 
 def of(pod: str) -> Receipt:

@@ -6,13 +6,13 @@ import logging
 
 import pytest
 
-from node.audit.quota import MAX_LINES_PER_WINDOW, WINDOW_SECONDS
-from node.clock import SystemClock
-from node.delivery.connection import Limits
-from node.delivery.refusals import DeliveryAudit, Refusals
-from sidecar.wire import messages as m
-from sidecar.wire.frames import FrameReader
-from sidecar.wire.protocol import ServerProtocol
+from raftsafe.node.audit.quota import MAX_LINES_PER_WINDOW, WINDOW_SECONDS
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.delivery.connection import Limits
+from raftsafe.node.delivery.refusals import DeliveryAudit, Refusals
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import FrameReader
+from raftsafe.sidecar.wire.protocol import ServerProtocol
 
 from ....fakes.manual_clock import ManualClock
 

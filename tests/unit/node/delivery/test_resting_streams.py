@@ -9,16 +9,16 @@ import ssl
 
 import pytest
 
-from node.delivery.connection import Connection, Limits
-from node.delivery.heartbeat import BEATS_PER_HUB_TICK
-from node.delivery.roster import BUCKETS
-from node.delivery.server import DeliveryServer
-from node.tokens.api_queue import ApiQueue
-from node.tokens.resource_watch import Presence
-from node.tokens.revocations import RECHECK_SECONDS, SIGNER_REVIEW_SECONDS, SIGNER_TRUST_SECONDS, Revocations
-from node.tokens.verify import PodBinding
-from sidecar.wire import messages as m
-from sidecar.wire.frames import FrameReader
+from raftsafe.node.delivery.connection import Connection, Limits
+from raftsafe.node.delivery.heartbeat import BEATS_PER_HUB_TICK
+from raftsafe.node.delivery.roster import BUCKETS
+from raftsafe.node.delivery.server import DeliveryServer
+from raftsafe.node.tokens.api_queue import ApiQueue
+from raftsafe.node.tokens.resource_watch import Presence
+from raftsafe.node.tokens.revocations import RECHECK_SECONDS, SIGNER_REVIEW_SECONDS, SIGNER_TRUST_SECONDS, Revocations
+from raftsafe.node.tokens.verify import PodBinding
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import FrameReader
 
 from ....fakes.manual_clock import ManualClock
 from ..tokens.reviews import GRACE, WEB, Server, turn

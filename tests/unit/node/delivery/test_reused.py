@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from node.delivery.rollout import standing_of
-from sidecar.wire import messages as m
-from sidecar.wire import reasons
+from raftsafe.node.delivery.rollout import standing_of
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire import reasons
 
 from .world import World
 

@@ -6,9 +6,9 @@ import dataclasses
 
 import pytest
 
-from node.delivery.receipts import INIT_RETENTION_MS, Departed, Receipt
-from node.delivery.rollout import RECONNECT_GRACE_MS, concerns, merge_standings, standing_of
-from sidecar.wire import messages as m
+from raftsafe.node.delivery.receipts import INIT_RETENTION_MS, Departed, Receipt
+from raftsafe.node.delivery.rollout import RECONNECT_GRACE_MS, concerns, merge_standings, standing_of
+from raftsafe.sidecar.wire import messages as m
 
 NOW = 1_000_000
 POD = Receipt("web-0", "shop", "web", "safe-0", NOW - 5000, 7, {}, "", "run", "agent/1", report=m.Report())
@@ -119,7 +119,7 @@ async def standings(site, name):
 
 
 async def test_rollout_lists_the_standing_of_each_pod(site, monkeypatch, eventually):
-    monkeypatch.setattr("node.delivery.rollout.RECEIPTS_PER_TURN", 2)
+    monkeypatch.setattr("raftsafe.node.delivery.rollout.RECEIPTS_PER_TURN", 2)
     site.put("shop/db", b"1", grants=("shop/web",))
     clients = {name: await site.join(f"shop/web/{name}") for name in ("a", "b", "c", "d", "e")}
     other = await site.join("shop/other/x")
@@ -148,7 +148,7 @@ async def test_rollout_lists_the_standing_of_each_pod(site, monkeypatch, eventua
 
 
 async def test_pods_that_move_during_the_query_are_listed_once(site, monkeypatch, eventually):
-    monkeypatch.setattr("node.delivery.rollout.RECEIPTS_PER_TURN", 1)
+    monkeypatch.setattr("raftsafe.node.delivery.rollout.RECEIPTS_PER_TURN", 1)
     site.put("shop/db", b"1", grants=("shop/web",))
     leaving, gone = await site.join("shop/web/leaving", instance="1"), await site.join("shop/web/gone")
     staying = await site.join("shop/web/staying")

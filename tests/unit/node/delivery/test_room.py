@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.canaries import report
-from node.delivery import rollout, volume_planner
-from node.delivery.explain import Explainer
-from node.model.attributes import NONE
-from sidecar.wire import messages as m
-from sidecar.wire import names
+from raftsafe.model.attributes import NONE
+from raftsafe.node.canaries import report
+from raftsafe.node.delivery import rollout, volume_planner
+from raftsafe.node.delivery.explain import Explainer
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire import names
 
 from ....fakes.records import Record
 

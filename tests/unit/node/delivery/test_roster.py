@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from node.delivery.connection import Connection
-from node.delivery.roster import BUCKETS, Roster
+from raftsafe.node.delivery.connection import Connection
+from raftsafe.node.delivery.roster import BUCKETS, Roster
 
 
 class Owner:

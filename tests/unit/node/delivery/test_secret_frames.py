@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.delivery.secret_frames import (
+from raftsafe.node.delivery.secret_frames import (
     MAX_IDLE_MS,
     MAX_NAMES_PER_RETRY,
     RETRY_INTERVAL_MS,
@@ -10,8 +10,8 @@ from node.delivery.secret_frames import (
     FrameFailure,
     SecretFrames,
 )
-from sidecar.wire import messages as m
-from sidecar.wire.frames import FrameReader
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import FrameReader
 
 
 @pytest.fixture

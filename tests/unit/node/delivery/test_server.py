@@ -8,8 +8,8 @@ from pathlib import Path
 import msgpack
 import pytest
 
-from sidecar.wire import messages as m
-from sidecar.wire.protocol import VERSIONS
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.protocol import VERSIONS
 
 VECTORS = json.loads((Path(__file__).parents[3] / "vectors" / "wire_v1.json").read_text())
 PING, SYNC = 8, 20
@@ -85,7 +85,7 @@ async def test_two_hundred_sidecars_share_one_encoding(start_site, eventually, m
         "waiting_room.FIRST_BYTE_TIMEOUT_SECONDS",
         "acceptor.HANDSHAKE_TIMEOUT_SECONDS",
     ):  # 200 clients in the loop of the node are slow
-        monkeypatch.setattr(f"node.listener.{limit}", 60.0)
+        monkeypatch.setattr(f"raftsafe.node.base.listener.{limit}", 60.0)
     site = await start_site(silent=100)
     began = site.clock.wall_ms()
     site.clock.wall_ms = lambda: began  # a frame is dropped when it has lain idle, or the clock was set back
@@ -105,7 +105,7 @@ async def test_two_hundred_sidecars_share_one_encoding(start_site, eventually, m
 
 async def test_a_slow_reader_is_resynchronised_and_holds_up_nobody(start_site, monkeypatch):
     monkeypatch.setattr(
-        "node.delivery.hub_runner.FLOOD_CHANGES_PER_SECOND", 1e12
+        "raftsafe.node.delivery.hub_runner.FLOOD_CHANGES_PER_SECOND", 1e12
     )  # a flood is delivered by the timer, not by each put
     site = await start_site(queue_limit=256 << 10, silent=10_000, stuck=3600.0)  # the slow reader answers no PING
     site.put("shop/counter", b"0", grants=("shop/web",))
@@ -364,8 +364,8 @@ async def test_drain_sends_goaway_and_refuses_new_connections(site):
 
 
 async def test_drain_serves_those_it_has_not_sent_away_yet(site, monkeypatch, eventually):
-    monkeypatch.setattr("node.delivery.server.MIN_DRAIN_GROUP_SIZE", 2)
-    monkeypatch.setattr("node.delivery.server.GOAWAY_PAUSE_SECONDS", 0.5)
+    monkeypatch.setattr("raftsafe.node.delivery.server.MIN_DRAIN_GROUP_SIZE", 2)
+    monkeypatch.setattr("raftsafe.node.delivery.server.GOAWAY_PAUSE_SECONDS", 0.5)
     clients = [await site.join(pod=f"p{i}") for i in range(6)]
     for client in clients:
         await client.until(lambda client=client: client.full)

@@ -6,11 +6,11 @@ import itertools
 
 import pytest
 
-from node.delivery.connection import Limits
-from node.delivery.members import SLOW_FAILOVER_SECONDS
-from node.delivery.roster import BUCKETS
-from sidecar.link.health import DISCONNECT_AFTER_INTERVALS
-from sidecar.wire import messages as m
+from raftsafe.node.delivery.connection import Limits
+from raftsafe.node.delivery.members import SLOW_FAILOVER_SECONDS
+from raftsafe.node.delivery.roster import BUCKETS
+from raftsafe.sidecar.link.health import DISCONNECT_AFTER_INTERVALS
+from raftsafe.sidecar.wire import messages as m
 
 LIMITS = Limits()
 

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from node.delivery.subscriber import Send, Subscriber, Subscription
+from raftsafe.node.delivery.subscriber import Send, Subscriber, Subscription
 
 
 def test_receipt_is_a_copy():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sidecar.wire import names
+from raftsafe.sidecar.wire import names
 
 
 def test_pod_ahead_of_this_node_keeps_its_newer_version(world):

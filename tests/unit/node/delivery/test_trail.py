@@ -6,8 +6,8 @@ import logging
 
 import pytest
 
-from node.audit import repeats
-from sidecar.wire import messages as m
+from raftsafe.node.audit import repeats
+from raftsafe.sidecar.wire import messages as m
 
 from .... import waiting
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import msgpack
 import pytest
 
-from node.delivery import _trials
-from node.delivery.hub import Hub
-from node.delivery.subscriber import Subscriber, Subscription
-from node.generated.steps import next_step
-from node.model.levels import Level
-from node.store import commands as c
+from raftsafe.model.levels import Level
+from raftsafe.node.delivery import trials
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.delivery.subscriber import Subscriber, Subscription
+from raftsafe.node.store import commands as c
+from raftsafe.node.writes.generated.steps import next_step
 
 from ..canaries import world as canaries
 from ..canaries.world import NAME
@@ -79,4 +79,4 @@ def test_applier_is_not_held_for_a_version_that_waits_for_it():
     assert store.record.awaits_applier
     held = {rotations.NAME: store.record.version}
     applier = Subscriber(1, Subscription("shop", "applier", "applier-0", "1", holds=True), held, 0, False)
-    assert _trials.of(applier, store.store) == {}
+    assert trials.of(applier, store.store) == {}

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from node.delivery.indexes import MAX_CLOCK_SLEW_MS, ValidityTimers
+from raftsafe.node.delivery.indexes import MAX_CLOCK_SLEW_MS, ValidityTimers
 
 
 def test_timers_are_due_once_and_in_order():

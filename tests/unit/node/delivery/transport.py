@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from node.delivery.connection import HIGH_WATER_BYTES, Connection
+from raftsafe.node.delivery.connection import HIGH_WATER_BYTES, Connection
 
 
 class Transport(asyncio.Transport):

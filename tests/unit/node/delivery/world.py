@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from node.delivery.hub import Hub
-from node.delivery.receipts import Receipt
-from node.delivery.subscriber import Close, DecryptionFailed, Send, Subscription, Withheld
-from node.tokens.verify import Workload
-from sidecar.wire import messages as m
-from sidecar.wire.frames import FrameReader
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.delivery.receipts import Receipt
+from raftsafe.node.delivery.subscriber import Close, DecryptionFailed, Send, Subscription, Withheld
+from raftsafe.node.tokens.verify import Workload
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import FrameReader
 
 from ....fakes.records import ClearOpener, DictSource
 

@@ -11,16 +11,16 @@ import shutil
 from pathlib import Path
 from types import SimpleNamespace
 
-from node.crypto import encrypted_identity, identity, rings
-from node.crypto.encrypted_identity import WrappedKey
-from node.crypto.primitives import Aead
-from node.keys import kms
-from node.keys.identity_keeper import IdentityKeeper
-from node.keys.identity_secret import NAME, files_of
-from node.keys.kms import KmsError
-from node.keys.kms_monitor import CHECK_INTERVAL_SECONDS, KmsMonitor
-from node.keys.kms_switch import KmsSwitch
-from node.model.levels import Level
+from raftsafe.model.levels import Level
+from raftsafe.node.crypto import encrypted_identity, identity, rings
+from raftsafe.node.crypto.encrypted_identity import WrappedKey
+from raftsafe.node.crypto.primitives import Aead
+from raftsafe.node.keys import kms
+from raftsafe.node.keys.identity_keeper import IdentityKeeper
+from raftsafe.node.keys.identity_secret import NAME, files_of
+from raftsafe.node.keys.kms import KmsError
+from raftsafe.node.keys.kms_monitor import CHECK_INTERVAL_SECONDS, KmsMonitor
+from raftsafe.node.keys.kms_switch import KmsSwitch
 
 from ....fakes.apiserver import parse_path
 from ....fakes.cluster import Cluster, Refusal

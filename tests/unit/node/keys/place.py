@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from node.audit.audit_log import NodeAudit
-from node.clock import SystemClock
-from node.crypto.identity import create_identity
-from node.keys.identity_keeper import NAME, IdentityKeeper
-from node.keys.node_keys import NodeKeys
-from node.kube.kube_api import KubeApi
-from statefulset import manifests
+from raftsafe.install import manifests
+from raftsafe.node.audit.audit_log import NodeAudit
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.crypto.identity import create_identity
+from raftsafe.node.keys.identity_keeper import NAME, IdentityKeeper
+from raftsafe.node.keys.node_keys import NodeKeys
+from raftsafe.node.kube.kube_api import KubeApi
 
 from ....fakes.apiserver import ApiServer
 from ....fakes.cluster import Cluster

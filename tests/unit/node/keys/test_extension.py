@@ -11,15 +11,15 @@ from typing import Any
 
 import pytest
 
-from node.clock import SystemClock
-from node.crypto import rings
-from node.crypto.certs import client_context, new_authority
-from node.crypto.identity import create_identity, load
-from node.crypto.rings import PEER_CA, ROOT, SERVER_CA
-from node.keys.identity_keeper import IdentityKeeper
-from node.keys.node_keys import FolderKeeper, NodeKeys
-from node.keys.rotator import KeyRotator
-from node.model.levels import Level
+from raftsafe.model.levels import Level
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.crypto import rings
+from raftsafe.node.crypto.certs import client_context, new_authority
+from raftsafe.node.crypto.identity import create_identity, load
+from raftsafe.node.crypto.rings import PEER_CA, ROOT, SERVER_CA
+from raftsafe.node.keys.identity_keeper import IdentityKeeper
+from raftsafe.node.keys.node_keys import FolderKeeper, NodeKeys
+from raftsafe.node.keys.rotator import KeyRotator
 
 from ..crypto.handshakes import handshake
 from .place import AUDIT, MARK, SECRET, Place

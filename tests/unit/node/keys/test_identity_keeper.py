@@ -7,14 +7,14 @@ import itertools
 
 import pytest
 
-from node.clock import SystemClock
-from node.crypto import rings
-from node.crypto.identity import create_identity, load
-from node.errors import Retry
-from node.keys.identity_keeper import NAME, IdentityKeeper, is_own_root_key
-from node.keys.node_keys import NodeKeys
-from statefulset import installation, manifests
-from statefulset.identity import decide, start
+from raftsafe.control.identity import decide, start
+from raftsafe.install import installation, manifests
+from raftsafe.model.errors import Retry
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.crypto import rings
+from raftsafe.node.crypto.identity import create_identity, load
+from raftsafe.node.keys.identity_keeper import NAME, IdentityKeeper, is_own_root_key
+from raftsafe.node.keys.node_keys import NodeKeys
 
 from .place import AUDIT, MARK, SECRET, Place
 

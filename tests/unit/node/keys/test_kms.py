@@ -8,13 +8,13 @@ import json
 
 import pytest
 
-from node.crypto import encrypted_identity, rings
-from node.errors import Rejected, Retry
-from node.keys import identity_secret, kms, kms_switch
-from node.keys.identity_secret import ENCRYPTED_LABEL, LAST_APPLIED_ANNOTATION, NAME, secret_data
-from node.keys.kms import KmsError
-from statefulset import installation
-from statefulset.identity import decide
+from raftsafe.control.identity import decide
+from raftsafe.install import installation
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.node.crypto import encrypted_identity, rings
+from raftsafe.node.keys import identity_secret, kms, kms_switch
+from raftsafe.node.keys.identity_secret import ENCRYPTED_LABEL, LAST_APPLIED_ANNOTATION, NAME, secret_data
+from raftsafe.node.keys.kms import KmsError
 
 from ....lab.kms.search import keys_in
 from .kms_rig import MARK, SECRET, Crash, MemoryKms, Node, Rig, new_identity

@@ -19,12 +19,12 @@ from grpclib.server import Server
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.crypto import encrypted_identity
-from node.crypto.encrypted_identity import Label, WrappedKey
-from node.errors import Fatal
-from node.keys import kms
-from node.keys.kms import KmsError
-from node.keys.kms_grpc import GrpcPlugin
+from raftsafe.model.errors import Fatal
+from raftsafe.node.crypto import encrypted_identity
+from raftsafe.node.crypto.encrypted_identity import Label, WrappedKey
+from raftsafe.node.keys import kms
+from raftsafe.node.keys.kms import KmsError
+from raftsafe.node.keys.kms_grpc import GrpcPlugin
 
 from ....lab.kms.plugin import Service
 
@@ -152,5 +152,5 @@ def test_encrypted_identity_decrypts_to_its_files_or_fails(files, key_id, data):
 
 @pytest.mark.slow
 def test_a_node_without_a_plugin_does_not_load_grpc():
-    code = "import sys, node.app; print({'grpclib', 'h2', 'google.protobuf'} & set(sys.modules))"
+    code = "import sys, raftsafe.node.app; print({'grpclib', 'h2', 'google.protobuf'} & set(sys.modules))"
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "set()\n"

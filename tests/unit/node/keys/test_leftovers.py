@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.keys.key_status import data_key_leftovers, identity_key_leftovers
+from raftsafe.node.keys.key_status import data_key_leftovers, identity_key_leftovers
 
 MEMBERS = {
     "done": {"keys": 4, "stored": 4, "erased": 90},

@@ -11,20 +11,20 @@ from typing import Any
 
 import pytest
 
-from node.audit.audit_log import NodeAudit
-from node.clock import SystemClock
-from node.committer import Committer
-from node.crypto.identity import create_identity, load
-from node.crypto.keyring import Keyring
-from node.crypto.rings import PEER_CA
-from node.crypto.rootkey import RootKey
-from node.errors import Rejected, Retry
-from node.keys.rotator import KeyRotator
-from node.model.levels import Level
-from node.store import commands
-from node.store.command_bytes import encode
-from node.store.levels import NEWEST, RELEASES
-from node.store.store import Store
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.model.levels import Level
+from raftsafe.node.audit.audit_log import NodeAudit
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.crypto.identity import create_identity, load
+from raftsafe.node.crypto.keyring import Keyring
+from raftsafe.node.crypto.rings import PEER_CA
+from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.keys.rotator import KeyRotator
+from raftsafe.node.store import commands
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.levels import NEWEST, RELEASES
+from raftsafe.node.store.store import Store
+from raftsafe.node.writes.committer import Committer
 
 
 def rotated(folder: Path, clock: Any) -> KeyRotator:

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.kube.metadata import EventParser, parse_page
-from node.kube.reviews import Malformed
+from raftsafe.node.kube.metadata import EventParser, parse_page
+from raftsafe.node.kube.reviews import Malformed
 
 SENSITIVE = "hunter2"
 

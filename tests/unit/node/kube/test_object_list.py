@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.kube.kube_api import ApiUnavailable, Throttled
-from node.kube.object_list import MAX_RELISTED_OBJECTS, ObjectList, Turns
+from raftsafe.node.kube.kube_api import ApiUnavailable, Throttled
+from raftsafe.node.kube.object_list import MAX_RELISTED_OBJECTS, ObjectList, Turns
 
 from ....fakes.manual_clock import ManualClock
 

@@ -1,6 +1,6 @@
 """When a node reports that the API server rejects its tokens."""
 
-from node.kube.own_token import OwnToken
+from raftsafe.node.kube.own_token import OwnToken
 
 
 def test_concurrent_rejections_of_one_token_do_not_count_against_the_spare(tmp_path):

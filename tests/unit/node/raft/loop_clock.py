@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 
-from node.clock import SystemClock
+from raftsafe.node.base.clock import SystemClock
 
 TICK_SECONDS = 0.01
 MAX_SECONDS_PER_TICK = 0.02

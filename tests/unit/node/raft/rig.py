@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from node.raft import codec
-from node.raft.core import Core
-from node.raft.interfaces import SnapshotMeta, Timing
-from node.raft.log import Log
+from raftsafe.node.raft import codec
+from raftsafe.node.raft.core import Core
+from raftsafe.node.raft.interfaces import SnapshotMeta, Timing
+from raftsafe.node.raft.log import Log
 
 from ....fakes.manual_clock import ManualClock
 

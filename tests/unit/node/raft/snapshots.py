@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from node.raft.interfaces import SnapshotMeta
-from node.raft.snapshot import SnapshotFolder
+from raftsafe.node.raft.interfaces import SnapshotMeta
+from raftsafe.node.raft.snapshot import SnapshotFolder
 
 
 class Machine:

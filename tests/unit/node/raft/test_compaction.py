@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.raft.interfaces import SnapshotMeta
+from raftsafe.node.raft.interfaces import SnapshotMeta
 
 from .rig import Rig, append
 
@@ -12,7 +12,7 @@ from .rig import Rig, append
 def test_snapshot_waits_a_limited_time_for_a_member_that_is_catching_up(
     rig: Rig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("node.raft.compaction.TRAILING_ENTRIES", 5)
+    monkeypatch.setattr("raftsafe.node.raft.compaction.TRAILING_ENTRIES", 5)
     rig.lead()
     core = rig.core
     core.compaction.snapshot_bytes = 1000
@@ -68,7 +68,7 @@ def test_snapshot_threshold_counts_bytes_and_grows_with_the_state(rig: Rig, monk
 def test_large_entries_do_not_trigger_a_snapshot_on_every_write(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     """What stays in the log for others was more than a snapshot is taken for: a member without a log was sent one file
     after the other, each replaced before it had arrived."""
-    monkeypatch.setattr("node.raft.compaction.TRAILING_ENTRIES", 5)
+    monkeypatch.setattr("raftsafe.node.raft.compaction.TRAILING_ENTRIES", 5)
     rig.lead()
     core = rig.core
     core.compaction.snapshot_bytes = 1000

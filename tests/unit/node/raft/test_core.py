@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from node import raft
-from node.errors import Fatal
-from node.raft.core import Core
-from node.raft.interfaces import SnapshotMeta, Timing
-from node.raft.log import Log
+from raftsafe.model.errors import Fatal
+from raftsafe.node import raft
+from raftsafe.node.raft.core import Core
+from raftsafe.node.raft.interfaces import SnapshotMeta, Timing
+from raftsafe.node.raft.log import Log
 
 from ....fakes.manual_clock import ManualClock
 from .rig import Machine, NoSnapshots, Rig, append

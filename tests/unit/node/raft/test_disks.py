@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from node.errors import Fatal
-from node.raft.files import Folder
-from node.raft.wal import Wal
+from raftsafe.model.errors import Fatal
+from raftsafe.node.raft.files import Folder
+from raftsafe.node.raft.wal import Wal
 
 from .mount_namespace import assert_nothing_is_lost
 from .trio import Trio
@@ -45,7 +45,7 @@ async def scenario(trio, volume):
     await trio.eventually(lambda: first.core.state.disk_ok and first.status().ready)
     for node in trio.nodes.values():
         await node.read_barrier(20.0)
-        assert set(done) <= node.machine.seen.keys(), node.settings.name
+        assert set(done) <= node.machine.seen.keys(), raftsafe.node.settings.name
     return done
 """
 
@@ -73,7 +73,7 @@ class Stuck(Folder):
 
 
 async def test_leader_with_a_hung_disk_steps_down_and_is_not_ready(trio: Trio, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.raft.disk.Folder", Stuck)
+    monkeypatch.setattr("raftsafe.node.raft.disk.Folder", Stuck)
     await trio.start_all()
     leader = await trio.leader()
     await leader.propose(b"before", 5.0)
@@ -94,7 +94,7 @@ async def test_leader_with_a_hung_disk_steps_down_and_is_not_ready(trio: Trio, m
 
 async def test_stop_on_a_hung_disk_keeps_the_directory_locked(trio: Trio, monkeypatch: pytest.MonkeyPatch) -> None:
     """A pod deleted by force has its successor on the same volume while its last write may still arrive."""
-    monkeypatch.setattr("node.raft.disk.Folder", Stuck)
+    monkeypatch.setattr("raftsafe.node.raft.disk.Folder", Stuck)
     await trio.start_all()
     leader = await trio.leader()
     disk = leader.disk.wal.files
@@ -271,7 +271,7 @@ def test_full_disk_deletes_segments_that_a_snapshot_covers(kind: type[Small], tm
 async def test_leader_with_a_failed_disk_stops_without_losing_acknowledged_writes(
     trio: Trio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("node.raft.disk.Folder", Failing)
+    monkeypatch.setattr("raftsafe.node.raft.disk.Folder", Failing)
     await trio.start_all()
     leader = await trio.leader()
     done = [b"before %d" % number for number in range(20)]
@@ -283,7 +283,7 @@ async def test_leader_with_a_failed_disk_stops_without_losing_acknowledged_write
     asked = [asyncio.ensure_future(leader.propose(b"unsure %d" % number, 2.0)) for number in range(5)]
     with pytest.raises(Fatal, match="the disk that holds the WAL failed"):
         await asyncio.wait_for(asyncio.shield(leader.failed), 20)
-    # The process ends here (node.app); the others go on without it.
+    # The process ends here (raftsafe.node.app); the others go on without it.
     done += [b"unsure %d" % number for number, each in enumerate(asked) if each.done() and not each.exception()]
     for each in asked:
         each.cancel()
@@ -308,7 +308,7 @@ class Counting(Folder):
 async def test_writes_that_arrive_during_a_sync_share_one_sync_off_the_event_loop(
     trio: Trio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("node.raft.disk.Folder", Counting)
+    monkeypatch.setattr("raftsafe.node.raft.disk.Folder", Counting)
     trio.peers = {"safe-0": trio.peers["safe-0"]}
     node = await trio.start("safe-0")
     await trio.leader()

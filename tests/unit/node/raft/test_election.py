@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from node.errors import Fatal
-from node.raft.core import Core
-from node.raft.interfaces import Timing
-from node.raft.log import Log
-from node.raft.status import role_of
+from raftsafe.model.errors import Fatal
+from raftsafe.node.raft.core import Core
+from raftsafe.node.raft.interfaces import Timing
+from raftsafe.node.raft.log import Log
+from raftsafe.node.raft.status import role_of
 
 from ....fakes.manual_clock import ManualClock
 from .rig import Machine, NoSnapshots, Rig

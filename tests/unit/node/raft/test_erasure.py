@@ -6,8 +6,8 @@ import errno
 
 import pytest
 
-from node.raft.interfaces import SnapshotMeta
-from node.raft.snapshot import SnapshotFolder
+from raftsafe.node.raft.interfaces import SnapshotMeta
+from raftsafe.node.raft.snapshot import SnapshotFolder
 
 from .trio import Trio
 
@@ -56,7 +56,7 @@ async def test_erasure_stays_pending_if_files_cannot_be_deleted(single, monkeypa
             raise OSError(errno.EIO, "input/output error")
         original(folder)
 
-    monkeypatch.setattr("node.raft.disk.RETRY_PAUSE_SECONDS", 0.01)
+    monkeypatch.setattr("raftsafe.node.raft.disk.RETRY_PAUSE_SECONDS", 0.01)
     monkeypatch.setattr(SnapshotFolder, "keep_newest", fails_once)
     await erase(single, b"one")
     assert tries == [0, 0] and len(names(single)) == 2
@@ -93,7 +93,7 @@ def test_thousands_of_purges_cause_one_snapshot_per_minute(rig):
 
 
 def test_erasure_waits_a_limited_time_for_a_member_that_is_catching_up(rig, monkeypatch):
-    monkeypatch.setattr("node.raft.replication.WINDOW_ENTRIES", 5)
+    monkeypatch.setattr("raftsafe.node.raft.replication.WINDOW_ENTRIES", 5)
     rig.lead()
     rig.core.erasure.pause = 2.0
     assert purge_for(rig, 12, ("b.1",)) == [9]

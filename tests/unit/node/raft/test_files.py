@@ -3,8 +3,8 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from node.clock import SystemClock
-from node.raft.files import Folder, wait_until_unlocked
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.raft.files import Folder, wait_until_unlocked
 
 from .trio import Trio
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.raft.bootstrap import ADMISSION_WARNING_SECONDS, SOLE_POD_WAIT_SECONDS, FirstStart
+from raftsafe.node.raft.bootstrap import ADMISSION_WARNING_SECONDS, SOLE_POD_WAIT_SECONDS, FirstStart
 
 THREE = {"safe-0", "safe-1", "safe-2"}
 BLANK, STORE = {"blank": True}, {"blank": False}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.errors import Fatal
+from raftsafe.model.errors import Fatal
 
 from .rig import Rig, append
 

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from node.crypto.envelope import FileKeys
-from node.crypto.rootkey import RootKey
-from node.errors import Fatal
-from node.raft.files import Folder, renew_log_headers
-from node.raft.log import HARD
-from node.raft.snapshot import SnapshotFolder
-from node.raft.wal import Wal
+from raftsafe.model.errors import Fatal
+from raftsafe.node.crypto.envelope import FileKeys
+from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.raft.files import Folder, renew_log_headers
+from raftsafe.node.raft.log import HARD
+from raftsafe.node.raft.snapshot import SnapshotFolder
+from raftsafe.node.raft.wal import Wal
 
 from .snapshots import Machine, save, send
 

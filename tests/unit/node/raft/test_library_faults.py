@@ -1,6 +1,6 @@
 """Why each part of pysyncobj is replaced: every test runs the released library and asserts its fault.
 
-Nothing of node.raft takes part. The tests supply only the network and the clock, through the library's Transport
+Nothing of raftsafe.node.raft takes part. The tests supply only the network and the clock, through the library's Transport
 interface and its time function. Raft has to be safe when messages are lost, delayed or duplicated. Each docstring names
 our replacement, and tests/model/simulation/breakages.py shows that the simulator notices such faults in our code.
 """
@@ -16,7 +16,7 @@ import sys
 
 import pytest
 
-from node.raft import pinned
+from raftsafe.node.raft import pinned
 
 SHOWN = set()
 
@@ -28,7 +28,7 @@ def fault_of(handler):
 
 @pytest.fixture(scope="module")
 def library():
-    """A second copy of the package, because node.raft.pinned has changed the one that is imported."""
+    """A second copy of the package, because raftsafe.node.raft.pinned has changed the one that is imported."""
 
     def unload():
         return {name: sys.modules.pop(name) for name in list(sys.modules) if name.split(".")[0] == "pysyncobj"}
@@ -266,7 +266,7 @@ def test_every_replaced_handler_has_its_test():
 
 
 def test_the_election_timeout_comes_from_the_global_generator(cluster_of):
-    """No fault of Raft, but the simulator has to control all randomness. Ours: the Clock of node/clock.py."""
+    """No fault of Raft, but the simulator has to control all randomness. Ours: the Clock of node/raftsafe/node/base/clock.py."""
     before = random.getstate()
     cluster_of("a")
     assert random.getstate() != before

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from node.errors import Fatal
-from node.raft.log import ADD_ONE, Log
-from node.raft.wal_format import EndState
+from raftsafe.model.errors import Fatal
+from raftsafe.node.raft.log import ADD_ONE, Log
+from raftsafe.node.raft.wal_format import EndState
 
 
 def filled(count: int) -> Log:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.raft.member_levels import MemberLevels
+from raftsafe.node.raft.member_levels import MemberLevels
 
 MEMBERS = ("safe-0.a", "safe-1.b", "safe-2.c")
 HOURS = 6 * 3600.0

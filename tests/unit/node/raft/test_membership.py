@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from node.errors import Fatal
-from node.raft import codec
-from node.raft.core import Core
-from node.raft.interfaces import Accepted, Refused, SnapshotMeta, Timing
-from node.raft.log import Log
-from node.raft.membership import MAX_SIZE, Config, check_change
+from raftsafe.model.errors import Fatal
+from raftsafe.node.raft import codec
+from raftsafe.node.raft.core import Core
+from raftsafe.node.raft.interfaces import Accepted, Refused, SnapshotMeta, Timing
+from raftsafe.node.raft.log import Log
+from raftsafe.node.raft.membership import MAX_SIZE, Config, check_change
 
 from ....fakes.manual_clock import ManualClock
 from .rig import Machine, NoSnapshots, Rig

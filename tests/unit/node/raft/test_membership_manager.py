@@ -3,9 +3,9 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from node.raft import membership_manager
-from node.raft.membership import Config, check_change
-from node.raft.membership_manager import MembershipManager, next_step
+from raftsafe.node.raft import membership_manager
+from raftsafe.node.raft.membership import Config, check_change
+from raftsafe.node.raft.membership_manager import MembershipManager, next_step
 
 NAMES = {"a", "b", "c"}
 FULL = Config(("a.1", "b.1", "c.1"))

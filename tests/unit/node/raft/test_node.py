@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from node.errors import Fatal, Retry
-from node.raft import membership_manager
-from node.raft.interfaces import SnapshotMeta
-from node.raft.membership import Config
-from node.raft.node import RaftNode
-from node.raft.snapshot import SnapshotFolder
-from node.raft.snapshot_transfer import PIECE_BYTES
-from node.raft.stepper import Stepper
+from raftsafe.model.errors import Fatal, Retry
+from raftsafe.node.raft import membership_manager
+from raftsafe.node.raft.interfaces import SnapshotMeta
+from raftsafe.node.raft.membership import Config
+from raftsafe.node.raft.node import RaftNode
+from raftsafe.node.raft.snapshot import SnapshotFolder
+from raftsafe.node.raft.snapshot_transfer import PIECE_BYTES
+from raftsafe.node.raft.stepper import Stepper
 
 from .trio import Trio
 
@@ -269,7 +269,7 @@ async def test_a_node_is_not_ready_before_it_has_caught_up(trio: Trio, monkeypat
     await fill_log(leader, 1500, 200)
     await trio.eventually(lambda: leader.core.log.base_index > 2)
     with monkeypatch.context() as slow:
-        slow.setattr("node.raft.snapshot.SnapshotFolder.receive", lambda folder, meta, offset, data: 0)
+        slow.setattr("raftsafe.node.raft.snapshot.SnapshotFolder.receive", lambda folder, meta, offset, data: 0)
         back = await trio.start(victim)
         await trio.eventually(lambda: back.core.has_quorum)
         status = back.status()
@@ -346,7 +346,7 @@ async def test_failure_in_periodic_work_stops_the_node(trio: Trio, monkeypatch: 
     def act(*_: object) -> None:
         raise Fatal("broken state")
 
-    monkeypatch.setattr("node.raft.membership_manager.act", act)
+    monkeypatch.setattr("raftsafe.node.raft.membership_manager.act", act)
     with pytest.raises(Fatal, match="broken state"):
         await asyncio.shield(node.failed)
 
@@ -372,7 +372,7 @@ async def test_another_nodes_volume_is_refused(trio: Trio) -> None:
 
 
 async def test_a_wrong_root_key_stops_the_start_and_wipes_nothing(trio: Trio) -> None:
-    from node.crypto.rootkey import RootKey
+    from raftsafe.node.crypto.rootkey import RootKey
 
     await trio.start_all()
     await trio.leader()
@@ -400,7 +400,7 @@ async def test_request_forwarded_to_a_frozen_leader_is_retried_with_the_next(
     trio: Trio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its connection stays open: waiting for that to be noticed would take seconds."""
-    monkeypatch.setattr("node.raft.transport.SILENCE_TIMEOUT_SECONDS", 600.0)
+    monkeypatch.setattr("raftsafe.node.raft.transport.SILENCE_TIMEOUT_SECONDS", 600.0)
     await trio.start_all()
     leader = await trio.leader()
     other = next(node for node in trio.nodes.values() if node is not leader)

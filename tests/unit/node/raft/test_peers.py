@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from node.errors import Rejected, Retry
-from node.raft.transport import PeerTransport
-from node.settings import Settings
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.node.raft.transport import PeerTransport
+from raftsafe.node.settings import Settings
 
 from .trio import Trio
 
@@ -88,7 +88,7 @@ async def test_blank_disks_log_which_volumes_prevent_a_new_store(
     trio: Trio, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """All waited for ever without a word, for a store that had lost its majority."""
-    monkeypatch.setattr("node.raft.bootstrap.ADMISSION_WARNING_SECONDS", 0.5)
+    monkeypatch.setattr("raftsafe.node.raft.bootstrap.ADMISSION_WARNING_SECONDS", 0.5)
     await trio.start_all()
     await (await trio.leader()).propose(b"old", 5.0)
     survivor = trio.nodes["safe-0"].core.log
@@ -115,8 +115,8 @@ async def test_wiped_first_pod_of_a_scaled_up_cluster_forms_no_second_store(
     acknowledged writes, and was then taken for a follower with the same log."""
     everyone = trio.add_names(3)
     monkeypatch.setattr(Settings, "address_of", lambda settings, name: everyone.get(name))
-    monkeypatch.setattr("node.raft.transport.REVERSE_DIAL_DELAY_SECONDS", 0.1)
-    monkeypatch.setattr("node.raft.bootstrap.SOLE_POD_WAIT_SECONDS", 0.0)
+    monkeypatch.setattr("raftsafe.node.raft.transport.REVERSE_DIAL_DELAY_SECONDS", 0.1)
+    monkeypatch.setattr("raftsafe.node.raft.bootstrap.SOLE_POD_WAIT_SECONDS", 0.0)
 
     async def start(ordinal: int) -> Any:
         trio.peers = {f"safe-{number}": everyone[f"safe-{number}"] for number in range(ordinal + 1)}
@@ -140,7 +140,7 @@ async def test_wiped_first_pod_of_a_scaled_up_cluster_forms_no_second_store(
         await reach(transport, name, *rest)
 
     monkeypatch.setattr(PeerTransport, "_connect", connect)
-    monkeypatch.setattr("node.raft.bootstrap.SOLE_POD_WAIT_SECONDS", 10.0)
+    monkeypatch.setattr("raftsafe.node.raft.bootstrap.SOLE_POD_WAIT_SECONDS", 10.0)
     back = await start(0)
     with contextlib.suppress(Retry):
         await back.propose(b"early", 3.0)
@@ -239,7 +239,7 @@ async def test_resizing_from_1_to_3_to_5_to_3_needs_no_change_of_settings(
     """No pod is restarted or told anything but once, through the log; each reaches the others by the pattern."""
     everyone = trio.add_names(5)
     monkeypatch.setattr(Settings, "address_of", lambda settings, name: everyone.get(name))
-    monkeypatch.setattr("node.raft.bootstrap.SOLE_POD_WAIT_SECONDS", 0.0)
+    monkeypatch.setattr("raftsafe.node.raft.bootstrap.SOLE_POD_WAIT_SECONDS", 0.0)
     written: list[bytes] = []
     stop = asyncio.Event()
 

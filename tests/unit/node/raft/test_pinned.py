@@ -11,9 +11,9 @@ import pysyncobj.pickle as library_pickle
 import pytest
 from pysyncobj import SyncObj
 
-from node.errors import Fatal
-from node.raft import pinned
-from node.raft.log import Log
+from raftsafe.model.errors import Fatal
+from raftsafe.node.raft import pinned
+from raftsafe.node.raft.log import Log
 
 from ....checkout import ROOT
 
@@ -89,7 +89,7 @@ async def main():
         await trio.start_all()
         leader = await trio.leader()
         for node in trio.nodes.values():
-            await node.propose(node.settings.name.encode(), 5.0)
+            await node.propose(raftsafe.node.settings.name.encode(), 5.0)
         leader.core.compaction.request()
         leader.kick()
         await trio.eventually(lambda: leader.disk.snapshots.latest() is not None)

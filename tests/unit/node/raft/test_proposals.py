@@ -30,7 +30,7 @@ def test_proposals_during_an_uncommitted_batch_form_the_next_batch(rig: Rig) -> 
 
 
 def test_a_full_proposal_queue_is_refused_and_nothing_is_lost(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.raft.proposals.MAX_PROPOSALS", 2)
+    monkeypatch.setattr("raftsafe.node.raft.proposals.MAX_PROPOSALS", 2)
     rig.lead()
     for number in range(3):
         rig.core.propose(b"x", number)
@@ -41,7 +41,7 @@ def test_a_full_proposal_queue_is_refused_and_nothing_is_lost(rig: Rig, monkeypa
 
 def test_proposal_queue_is_bounded_in_bytes_while_nothing_commits(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     """The others' disks are full, and whoever asks gives up and asks again: each time a secret of 1 MiB stayed here."""
-    monkeypatch.setattr("node.raft.proposals.MAX_QUEUED_BYTES", 1000)
+    monkeypatch.setattr("raftsafe.node.raft.proposals.MAX_QUEUED_BYTES", 1000)
     rig.lead()
     rig.core.propose(b"under way", None)
     rig.step(flush=True)

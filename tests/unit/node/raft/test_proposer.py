@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from node.errors import UNKNOWN_OUTCOME, Retry
-from node.raft.transport import PeerTransport
-from statefulset.client.retries import UNKNOWN_OUTCOME_MESSAGES
+from raftsafe.client.retries import UNKNOWN_OUTCOME_MESSAGES
+from raftsafe.model.errors import UNKNOWN_OUTCOME, Retry
+from raftsafe.node.raft.transport import PeerTransport
 
 from .trio import Trio
 
@@ -74,7 +74,7 @@ async def test_overload_error_reports_that_an_earlier_attempt_may_take_effect(
         silence.setattr(PeerTransport, "send", lambda *_: True)
         taken = asyncio.create_task(refusal(leader.propose(b"in the log", 20.0)))
         await asyncio.sleep(0)
-        monkeypatch.setattr("node.raft.proposals.MAX_QUEUED_BYTES", 0)
+        monkeypatch.setattr("raftsafe.node.raft.proposals.MAX_QUEUED_BYTES", 0)
         await trio.eventually(lambda: not leader.core.state.leading)
     assert await taken == ("unavailable", True)
 
@@ -93,7 +93,7 @@ async def test_request_to_an_overloaded_leader_is_not_retried(trio: Trio, monkey
         return send(transport, to, frame)
 
     monkeypatch.setattr(PeerTransport, "send", counted)
-    monkeypatch.setattr("node.raft.proposals.MAX_QUEUED_BYTES", 0)
+    monkeypatch.setattr("raftsafe.node.raft.proposals.MAX_QUEUED_BYTES", 0)
     for node in (follower, leader):
         with pytest.raises(Retry) as caught:
             await node.propose(b"a large secret", 3.0)

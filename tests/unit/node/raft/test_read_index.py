@@ -23,7 +23,7 @@ def test_read_completes_only_after_a_round_of_responses(rig: Rig) -> None:
 
 def test_waiting_readers_are_bounded_while_the_leader_cannot_commit(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     """The followers' disks are full: they answer, so it leads on, and its first entry waits for room."""
-    monkeypatch.setattr("node.raft.read_index.MAX_WAITING_READERS", 2)
+    monkeypatch.setattr("raftsafe.node.raft.read_index.MAX_WAITING_READERS", 2)
     rig.lead(settled=False)
     for number in range(3):
         rig.core.read(number)

@@ -8,10 +8,10 @@ import random
 
 import pytest
 
-from node.raft import wal_reader
-from node.raft.interfaces import DiskTrouble, Timing
-from node.raft.reclaim import Shortage
-from node.raft.wal import VOLUME_FULL, Wal
+from raftsafe.node.raft import wal_reader
+from raftsafe.node.raft.interfaces import DiskTrouble, Timing
+from raftsafe.node.raft.reclaim import Shortage
+from raftsafe.node.raft.wal import VOLUME_FULL, Wal
 
 from ....model.simulation.disk import Died, MemoryFiles, PlainKeys
 from .rig import Rig, append

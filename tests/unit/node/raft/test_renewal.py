@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
-from node.errors import Fatal
-from node.raft.files import Folder
-from node.raft.interfaces import DiskTrouble, SnapshotMeta
-from node.raft.log import ADD, COMMIT, HARD, RESET, Log
-from node.raft.wal import Wal
+from raftsafe.model.errors import Fatal
+from raftsafe.node.raft.files import Folder
+from raftsafe.node.raft.interfaces import DiskTrouble, SnapshotMeta
+from raftsafe.node.raft.log import ADD, COMMIT, HARD, RESET, Log
+from raftsafe.node.raft.wal import Wal
 
 from .mount_namespace import assert_nothing_is_lost
 from .rig import append

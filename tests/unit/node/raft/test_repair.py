@@ -8,14 +8,14 @@ import threading
 
 import pytest
 
-from node.crypto.envelope import FileKeys
-from node.crypto.rootkey import RootKey
-from node.errors import Damage, Fatal
-from node.raft import scrub
-from node.raft.files import Folder
-from node.raft.interfaces import Refused
-from node.raft.membership import Membership
-from node.raft.wal import Wal
+from raftsafe.model.errors import Damage, Fatal
+from raftsafe.node.crypto.envelope import FileKeys
+from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.raft import scrub
+from raftsafe.node.raft.files import Folder
+from raftsafe.node.raft.interfaces import Refused
+from raftsafe.node.raft.membership import Membership
+from raftsafe.node.raft.wal import Wal
 
 from .trio import Trio
 
@@ -24,8 +24,8 @@ pytestmark = pytest.mark.extended
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch):
-    monkeypatch.setattr("node.raft.upkeep.UPKEEP_INTERVAL_SECONDS", 0.02)
-    monkeypatch.setattr("node.raft.transport.REVERSE_DIAL_DELAY_SECONDS", 0.0)
+    monkeypatch.setattr("raftsafe.node.raft.upkeep.UPKEEP_INTERVAL_SECONDS", 0.02)
+    monkeypatch.setattr("raftsafe.node.raft.transport.REVERSE_DIAL_DELAY_SECONDS", 0.0)
 
 
 @contextlib.asynccontextmanager
@@ -91,7 +91,7 @@ ALONE = {"election_min": 0.04, "election_max": 0.4, "heartbeat": 0.01}
 
 @pytest.mark.slow
 async def test_a_running_node_repairs_each_of_its_files(tmp_path, monkeypatch):
-    monkeypatch.setattr("node.raft.disk.FILE_CHECK_SECONDS", 0.02)
+    monkeypatch.setattr("raftsafe.node.raft.disk.FILE_CHECK_SECONDS", 0.02)
     async with store(tmp_path, 1, scrub_every=0.0, **ALONE) as trio:
         member = trio.nodes["safe-0"].core.member
         for what, damage in DAMAGES.items():
@@ -172,7 +172,7 @@ async def test_rejoining_node_keeps_damaged_files_until_it_votes_or_erases(tmp_p
             damage(folder)
             kept = {f"{name}.damaged": data for name, data in contents(folder).items() if "." in name}
             with monkeypatch.context() as patched:
-                patched.setattr("node.raft.membership.Membership.decide_change", learners_only())
+                patched.setattr("raftsafe.node.raft.membership.Membership.decide_change", learners_only())
                 node = await trio.start("safe-0")
                 await trio.eventually(lambda node=node: b"in the log" in node.machine.seen and node.has_quorum)
                 await trio.eventually(lambda node=node: node.status().disk.set_aside_bytes)
@@ -199,7 +199,7 @@ async def test_nothing_is_set_aside_without_a_majority_or_for_another_root_key(t
             await trio.start("safe-0")
         assert not isinstance(caught.value, Damage) and contents(tmp_path / "safe-0") == healthy
         trio.root = root
-        monkeypatch.setattr("node.raft.rejoin.CONFIRMATION_TIMEOUT_SECONDS", 1.0)
+        monkeypatch.setattr("raftsafe.node.raft.rejoin.CONFIRMATION_TIMEOUT_SECONDS", 1.0)
         # The one that stays believes for a moment that it still leads.
         await trio.stop(next(name for name in trio.nodes if not trio.nodes[name].leading))
         DAMAGES["record"](tmp_path / "safe-0")
@@ -218,11 +218,11 @@ async def test_the_damaged_volume_of_another_store_is_kept(tmp_path, monkeypatch
         wal.load("safe-1.elsewhere")
         wal.close()
         DAMAGES["record"](tmp_path / "safe-1")
-        monkeypatch.setattr("node.raft.rejoin.CONFIRMATION_TIMEOUT_SECONDS", 1.0)
+        monkeypatch.setattr("raftsafe.node.raft.rejoin.CONFIRMATION_TIMEOUT_SECONDS", 1.0)
         with pytest.raises(Damage):
             await trio.start("safe-1")
         # Releases before 0.3.0 have no mark, so nothing says whose volume it is.
         (tmp_path / "safe-1" / "end-mark").unlink()
-        monkeypatch.setattr("node.raft.rejoin.CONFIRMATION_TIMEOUT_SECONDS", 20.0)
+        monkeypatch.setattr("raftsafe.node.raft.rejoin.CONFIRMATION_TIMEOUT_SECONDS", 20.0)
         node = await trio.start("safe-1")
         await trio.eventually(lambda: node.status().ready)

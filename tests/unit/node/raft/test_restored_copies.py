@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from node.errors import Fatal
-from node.raft.core import Core
-from node.raft.interfaces import SnapshotMeta, Timing
+from raftsafe.model.errors import Fatal
+from raftsafe.node.raft.core import Core
+from raftsafe.node.raft.interfaces import SnapshotMeta, Timing
 
 from .rig import NoSnapshots, Rig, append
 

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from node.raft import codec, replication
-from node.raft.core import Core
-from node.raft.interfaces import Accepted, Timing
-from node.raft.log import Log
-from node.raft.membership_manager import act, next_step
+from raftsafe.node.raft import codec, replication
+from raftsafe.node.raft.core import Core
+from raftsafe.node.raft.interfaces import Accepted, Timing
+from raftsafe.node.raft.log import Log
+from raftsafe.node.raft.membership_manager import act, next_step
 
 from ....fakes.manual_clock import ManualClock
 from .rig import Machine, NoSnapshots

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.raft._slow_disk import REMEMBER_SECONDS, SlowDisk
+from raftsafe.node.raft.slow_disk import REMEMBER_SECONDS, SlowDisk
 
 
 def test_a_slow_write_is_logged_once_and_then_forgotten(caplog):

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from node.crypto.envelope import FileKeys
-from node.crypto.rootkey import RootKey
-from node.errors import Damage, Fatal
-from node.raft import snapshot, wal_format
-from node.raft.snapshot import BrokenSnapshot, SnapshotFolder
+from raftsafe.model.errors import Damage, Fatal
+from raftsafe.node.crypto.envelope import FileKeys
+from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.raft import snapshot, wal_format
+from raftsafe.node.raft.snapshot import BrokenSnapshot, SnapshotFolder
 
 from .snapshots import Machine, save, send
 

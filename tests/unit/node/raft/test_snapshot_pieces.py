@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from node.raft.disk import MAX_PENDING_WRITES, MAX_READ_PIECES, ThreadedSnapshotFiles
-from node.raft.interfaces import SnapshotMeta
+from raftsafe.node.raft.disk import MAX_PENDING_WRITES, MAX_READ_PIECES, ThreadedSnapshotFiles
+from raftsafe.node.raft.interfaces import SnapshotMeta
 
 META = SnapshotMeta(7, 1, ((), (), 0), 30, b"digest")
 

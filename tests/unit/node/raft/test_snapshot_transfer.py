@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.raft.interfaces import SnapshotMeta
-from node.raft.snapshot_transfer import PIECE_BYTES
+from raftsafe.node.raft.interfaces import SnapshotMeta
+from raftsafe.node.raft.snapshot_transfer import PIECE_BYTES
 
 from .rig import NoSnapshots, Rig
 

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from node.errors import Fatal
-from node.raft.membership import Config, is_older, new_member
-from node.raft.membership_manager import newcomers, next_step, replaced_by
-from node.settings import Address
+from raftsafe.model.errors import Fatal
+from raftsafe.node.raft.membership import Config, is_older, new_member
+from raftsafe.node.raft.membership_manager import newcomers, next_step, replaced_by
+from raftsafe.node.settings import Address
 
 from ....fakes.reserved_port import reserved_port
 from .rig import Rig
@@ -104,7 +104,7 @@ async def stopped(node: Any) -> Fatal:
 
 @pytest.fixture(autouse=True)
 def quick_dials(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.raft.transport.REVERSE_DIAL_DELAY_SECONDS", 0.1)
+    monkeypatch.setattr("raftsafe.node.raft.transport.REVERSE_DIAL_DELAY_SECONDS", 0.1)
 
 
 @pytest.mark.slow

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from node.raft.membership import Config
+from raftsafe.node.raft.membership import Config
 
 from .trio import Trio
 

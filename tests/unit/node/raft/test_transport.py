@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from node.clock import SystemClock
-from node.crypto import certs
-from node.raft import codec
-from node.raft.interfaces import Refused
-from node.raft.transport import PeerTransport
-from node.settings import Address
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.crypto import certs
+from raftsafe.node.raft import codec
+from raftsafe.node.raft.interfaces import Refused
+from raftsafe.node.raft.transport import PeerTransport
+from raftsafe.node.settings import Address
 
 from ....fakes.namespaces import unshare
 from ....fakes.reserved_port import reserved_port
@@ -180,7 +180,7 @@ async def test_dialing_tries_the_other_ip_family_if_one_drops_packets(monkeypatc
         async def call(self, _: Any) -> Any:
             return [(0, 0, 0, "", (host, 1)) for host in ("::1", "127.0.0.1")]
 
-    monkeypatch.setattr("node.raft.transport.DIAL_TIMEOUT_SECONDS", 0.01)
+    monkeypatch.setattr("raftsafe.node.raft.transport.DIAL_TIMEOUT_SECONDS", 0.01)
     transport = PeerTransport("b", "test", {"a": Address("a", 1)}, lambda: (None, None), None, SystemClock())  # type: ignore[arg-type, return-value]
     monkeypatch.setattr(transport, "loop", Loop())
     with pytest.raises(TimeoutError):
@@ -212,9 +212,9 @@ async def test_stop_during_a_connection_attempt_ends_the_dialing(monkeypatch: py
 
 NAMELESS = """
 import asyncio, fcntl, os, socket, ssl, struct, uvloop
-from node.clock import SystemClock
-from node.raft import transport
-from node.settings import Address
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.raft import transport
+from raftsafe.node.settings import Address
 
 transport.DIAL_TIMEOUT_SECONDS = 0.01  # an hour of dialling in a second
 silent = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)

@@ -9,7 +9,7 @@ import threading
 
 import pytest
 
-from node.raft.worker import Worker
+from raftsafe.node.raft.worker import Worker
 
 
 async def test_work_is_done_in_order_and_reported_on_the_loop():
@@ -52,7 +52,7 @@ async def test_call_returns_the_result_or_raises_the_error_of_the_work():
 def test_hung_worker_does_not_keep_the_process_alive():
     program = """
 import asyncio, threading
-from node.raft.worker import Worker
+from raftsafe.node.raft.worker import Worker
 async def main():
     Worker("w").submit(threading.Event().wait, done=lambda *_: None)
 asyncio.run(main())

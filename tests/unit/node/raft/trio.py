@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
-from node.cluster_clock import ClusterClock
-from node.crypto import certs
-from node.crypto.envelope import FileKeys
-from node.crypto.identity import create_identity
-from node.crypto.rootkey import RootKey
-from node.raft import codec
-from node.raft.node import RaftNode
-from node.settings import Address, Settings
+from raftsafe.node.base.cluster_clock import ClusterClock
+from raftsafe.node.crypto import certs
+from raftsafe.node.crypto.envelope import FileKeys
+from raftsafe.node.crypto.identity import create_identity
+from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.raft import codec
+from raftsafe.node.raft.node import RaftNode
+from raftsafe.node.settings import Address, Settings
 
 from .... import waiting
 from ....fakes.reserved_port import reserved_ports

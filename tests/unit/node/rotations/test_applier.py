@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from node.editor import Edited, Editor
-from node.generated.steps import replace_now
-from node.model.attributes import KEPT
-from node.store import commands as c
-from node.store.overlap import slots_full_error
-from node.store.rules import Action
+from raftsafe.model.attributes import KEPT
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.overlap import slots_full_error
+from raftsafe.node.store.rules import Action
+from raftsafe.node.writes.editor import Edited, Editor
+from raftsafe.node.writes.generated.steps import replace_now
 
 from .world import APPLIER, NAME, NODES, ApplierWorld
 

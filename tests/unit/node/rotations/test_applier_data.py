@@ -7,15 +7,15 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from node.delivery.subscriber import Send, Subscription
-from node.generated.steps import replace_now
-from node.model.attributes import KEPT, NONE
-from node.rotations import turns
-from node.rotations.report import Tally
-from node.store import commands as c
-from node.store.rotation import Rotation
-from sidecar.wire import messages as m
-from statefulset import output
+from raftsafe.model.attributes import KEPT, NONE
+from raftsafe.node.delivery.subscriber import Send, Subscription
+from raftsafe.node.rotations import turns
+from raftsafe.node.rotations.report import Tally
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.rotation import Rotation
+from raftsafe.node.writes.generated.steps import replace_now
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.terminal import output
 
 from .world import APPLIER, NAME, NODES, ApplierWorld, World
 

@@ -12,13 +12,13 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from node.generated.steps import next_step
-from node.kube import census
-from node.model.attributes import KEPT, NONE
-from node.rotations import driver
-from node.store import commands as c
-from node.store.rotation import Rotation
-from statefulset.dev import reviews
+from raftsafe.dev import reviews
+from raftsafe.model.attributes import KEPT, NONE
+from raftsafe.node.kube import census
+from raftsafe.node.rotations import driver
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.rotation import Rotation
+from raftsafe.node.writes.generated.steps import next_step
 
 from .world import NAME, NODES, World
 

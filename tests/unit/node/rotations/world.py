@@ -11,24 +11,24 @@ from urllib.parse import urlsplit
 import msgpack
 from msgspec.structs import replace
 
-from node.audit.audit_log import NodeAudit
-from node.committer import Committer
-from node.crypto.keyring import Keyring
-from node.crypto.rootkey import RootKey
-from node.delivery import policy
-from node.delivery.hub import Hub
-from node.delivery.subscriber import Subscription
-from node.errors import Retry
-from node.generated.steps import next_step, replace_now
-from node.kube import census
-from node.model.attributes import KEPT, NONE
-from node.rotations import driver
-from node.store import commands as c
-from node.store.command_bytes import encode
-from node.store.levels import NEWEST, RELEASES
-from node.store.store import Store
-from sidecar.wire import messages as m
-from statefulset.dev import reviews
+from raftsafe.dev import reviews
+from raftsafe.model.attributes import KEPT, NONE
+from raftsafe.model.errors import Retry
+from raftsafe.node.audit.audit_log import NodeAudit
+from raftsafe.node.crypto.keyring import Keyring
+from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.delivery import policy
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.delivery.subscriber import Subscription
+from raftsafe.node.kube import census
+from raftsafe.node.rotations import driver
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.levels import NEWEST, RELEASES
+from raftsafe.node.store.store import Store
+from raftsafe.node.writes.committer import Committer
+from raftsafe.node.writes.generated.steps import next_step, replace_now
+from raftsafe.sidecar.wire import messages as m
 
 NODES = ("safe-0", "safe-1", "safe-2")
 NAME = "shop/key"

@@ -7,9 +7,9 @@ from typing import Any
 
 import msgpack
 
-from node.store import commands as c
-from node.store.command_bytes import encode
-from node.store.levels import NEWEST
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.levels import NEWEST
 
 from ....fakes.records import built
 from ....fakes.stores import new_store

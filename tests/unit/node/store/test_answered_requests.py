@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.store.state import AnsweredRequests
+from raftsafe.node.store.state import AnsweredRequests
 
 SIZE = 1 << 20
 

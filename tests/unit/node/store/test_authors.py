@@ -2,11 +2,11 @@
 
 from msgspec.structs import replace
 
-from node.model.levels import Level
-from node.store import command_bytes
-from node.store import commands as c
-from node.store._authors import MAX_AUTHOR_BYTES
-from node.store.store import Store
+from raftsafe.model.levels import Level
+from raftsafe.node.store import command_bytes
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.authors import MAX_AUTHOR_BYTES
+from raftsafe.node.store.store import Store
 
 from .log import Log
 

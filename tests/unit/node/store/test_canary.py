@@ -8,15 +8,15 @@ import msgpack
 import pytest
 from msgspec.structs import replace
 
-from node.errors import Fatal, Rejected, Retry
-from node.model.levels import Level
-from node.store import commands as c
-from node.store.canary import MAX_PODS, POD_NUMBERS, Canary, admission_index, pod_number
-from node.store.columns import columns
-from node.store.command_bytes import decode, encode
-from node.store.levels import NEWEST, RELEASES
-from node.store.records import Record
-from node.store.store import Store
+from raftsafe.model.errors import Fatal, Rejected, Retry
+from raftsafe.model.levels import Level
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.canary import MAX_PODS, POD_NUMBERS, Canary, admission_index, pod_number
+from raftsafe.node.store.columns import columns
+from raftsafe.node.store.command_bytes import decode, encode
+from raftsafe.node.store.levels import NEWEST, RELEASES
+from raftsafe.node.store.records import Record
+from raftsafe.node.store.store import Store
 
 NAME = "a/b"
 
@@ -262,7 +262,7 @@ def test_next_canary_orders_the_pods_differently(tried: Any) -> None:
 @pytest.mark.parametrize("undone", [False, True])
 @pytest.mark.level(Level.CANARIES)
 def test_level_4_undo_falls_back_to_a_deleted_value_like_old_nodes(tried: Any, undone: bool) -> None:
-    """Replicated, so it stays; node/store/proposing.py keeps such a command out of the log."""
+    """Replicated, so it stays; node/raftsafe/node/store/proposing.py keeps such a command out of the log."""
     if undone:
         tried.do(tried.make(c.Undo))
     tried.do(tried.make(c.Delete))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.store.changes import Change, Changes
+from raftsafe.node.store.changes import Change, Changes
 
 
 def test_drain_returns_each_name_once_with_its_last_index() -> None:

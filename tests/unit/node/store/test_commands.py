@@ -10,14 +10,14 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from msgspec import UNSET
 
-from node.errors import Rejected, Retry
-from node.model.basic import MAX_BATCH
-from node.model.levels import Level
-from node.store import commands as c
-from node.store.columns import MAX_SEALED_BYTES
-from node.store.command_bytes import MAX_COMMAND_BYTES, decode, encode
-from node.store.commands import MAX_ACTOR_CHARACTERS
-from node.store.levels import NEWEST
+from raftsafe.model.basic import MAX_BATCH
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.model.levels import Level
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.columns import MAX_SEALED_BYTES
+from raftsafe.node.store.command_bytes import MAX_COMMAND_BYTES, decode, encode
+from raftsafe.node.store.commands import MAX_ACTOR_CHARACTERS
+from raftsafe.node.store.levels import NEWEST
 
 from ....fakes.records import built
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from node.store import commands as c
-from node.store.command_bytes import encode
-from node.store.store import Store
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.store import Store
 
 WRAPPED = b"k" * 64
 

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.errors import Retry
-from node.store import commands as c
-from node.store.columns import RETIRED_KEY_BYTES
-from node.store.command_bytes import encode
-from node.store.store import Store
+from raftsafe.model.errors import Retry
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.columns import RETIRED_KEY_BYTES
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.store import Store
 
 GONE = b"i" * RETIRED_KEY_BYTES
 

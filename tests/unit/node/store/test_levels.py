@@ -11,14 +11,14 @@ import pytest
 from msgspec import NODEFAULT
 from msgspec.structs import replace
 
-from node.errors import Fatal, Retry
-from node.model.attributes import NONE, Attributes
-from node.model.levels import Level
-from node.store import command_bytes, levels
-from node.store import commands as c
-from node.store.columns import columns
-from node.store.command_bytes import KINDS, decode, encode
-from node.store.store import Store
+from raftsafe.model.attributes import NONE, Attributes
+from raftsafe.model.errors import Fatal, Retry
+from raftsafe.model.levels import Level
+from raftsafe.node.store import command_bytes, levels
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.columns import columns
+from raftsafe.node.store.command_bytes import KINDS, decode, encode
+from raftsafe.node.store.store import Store
 
 pytestmark = pytest.mark.level(Level.FIRST)
 

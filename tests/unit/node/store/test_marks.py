@@ -4,17 +4,17 @@ import msgpack
 import pytest
 from msgspec.structs import replace
 
-from node.api import views
-from node.errors import Fatal, Rejected, Retry
-from node.model.attributes import NONE
-from node.model.levels import Level
-from node.store import commands as c
-from node.store.canary import OVER, WAVES
-from node.store.command_bytes import decode, encode
-from node.store.levels import NEWEST
-from node.store.proposing import check_unmarked
-from node.store.records import Access
-from node.store.store import Store
+from raftsafe.model.attributes import NONE
+from raftsafe.model.errors import Fatal, Rejected, Retry
+from raftsafe.model.levels import Level
+from raftsafe.node.api import views
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.canary import OVER, WAVES
+from raftsafe.node.store.command_bytes import decode, encode
+from raftsafe.node.store.levels import NEWEST
+from raftsafe.node.store.proposing import check_unmarked
+from raftsafe.node.store.records import Access
+from raftsafe.node.store.store import Store
 
 NAME = "a/b"
 

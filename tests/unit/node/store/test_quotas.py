@@ -9,12 +9,12 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from node.errors import Retry
-from node.model.levels import Level
-from node.model.quota import MAX_LIMITS, parse_limit, parse_quota
-from node.store import commands as c
-from node.store.command_bytes import encode
-from node.store.store import Store
+from raftsafe.model.errors import Retry
+from raftsafe.model.levels import Level
+from raftsafe.model.quota import MAX_LIMITS, parse_limit, parse_quota
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.store import Store
 
 
 def limited(log, *limits):

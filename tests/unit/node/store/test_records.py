@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.model.attributes import NONE
-from node.store import commands as c
-from node.store.records import STRING_OVERHEAD_BYTES, Record, Version
+from raftsafe.model.attributes import NONE
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.records import STRING_OVERHEAD_BYTES, Record, Version
 
 CANARY = b"CANARY"
 

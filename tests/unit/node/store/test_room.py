@@ -1,10 +1,10 @@
 """What the store reports to the volume: which commands are essential, and how large a snapshot will be."""
 
-from node.store import commands as c
-from node.store.command_bytes import encode
-from node.store.levels import NEWEST
-from node.store.proposing import is_essential
-from node.store.store import Store
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.levels import NEWEST
+from raftsafe.node.store.proposing import is_essential
+from raftsafe.node.store.store import Store
 
 
 def test_removal_of_access_and_retries_are_essential(log):

@@ -11,14 +11,14 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from node.errors import Fatal
-from node.model.levels import Level
-from node.store import commands as c
-from node.store.columns import MAX_SEALED_BYTES, columns
-from node.store.levels import NEWEST
-from node.store.records import Record
-from node.store.snapshot import CHUNK_BYTES, CHUNK_ROWS
-from node.store.store import Store
+from raftsafe.model.errors import Fatal
+from raftsafe.model.levels import Level
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.columns import MAX_SEALED_BYTES, columns
+from raftsafe.node.store.levels import NEWEST
+from raftsafe.node.store.records import Record
+from raftsafe.node.store.snapshot import CHUNK_BYTES, CHUNK_ROWS
+from raftsafe.node.store.store import Store
 
 
 @pytest.fixture(params=[Level.FIRST, NEWEST], ids=["format 1", "format 2"])

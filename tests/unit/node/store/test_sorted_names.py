@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from node.store.sorted_names import BLOCK_NAMES, SortedNames
+from raftsafe.node.store.sorted_names import BLOCK_NAMES, SortedNames
 
 
 def names(count: int) -> list[str]:

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.model.attributes import NONE
-from node.store import commands as c
+from raftsafe.model.attributes import NONE
+from raftsafe.node.store import commands as c
 
 NAMES = ["a/b", "a/b-c", "a/b.c", "a/bb", "a-b/c", "ab/c", "b/a", "b/a1", "b/c"]
 
@@ -43,8 +43,8 @@ def test_page_is_empty_if_nothing_matches(log: Any) -> None:
     st.integers(0, 12),
 )
 def test_page_equals_the_result_of_a_full_scan(namespace: str | None, prefix: str, after: str, limit: int) -> None:
-    from node.store.records import Record
-    from node.store.state import State
+    from raftsafe.node.store.records import Record
+    from raftsafe.node.store.state import State
 
     state = State()
     for name in NAMES:

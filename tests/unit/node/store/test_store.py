@@ -7,11 +7,11 @@ from typing import Any
 import msgpack
 import pytest
 
-from node.errors import Fatal
-from node.store import commands as c
-from node.store.changes import Change
-from node.store.command_bytes import encode
-from node.store.store import Store
+from raftsafe.model.errors import Fatal
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.changes import Change
+from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.store import Store
 
 
 def test_a_retry_gets_the_first_answer_and_changes_nothing(log: Any) -> None:

@@ -8,11 +8,11 @@ import pytest
 from msgspec import UNSET
 from msgspec.structs import fields, replace
 
-from node.model.levels import Level
-from node.store import commands as c
-from node.store.levels import NEWEST
-from node.store.records import NO_RECIPE, Version
-from node.store.store import Store
+from raftsafe.model.levels import Level
+from raftsafe.node.store import commands as c
+from raftsafe.node.store.levels import NEWEST
+from raftsafe.node.store.records import NO_RECIPE, Version
+from raftsafe.node.store.store import Store
 
 
 @pytest.fixture(params=[Level.FIRST, NEWEST])

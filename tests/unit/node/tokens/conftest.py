@@ -9,9 +9,9 @@ import pytest
 import trustme
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from node.tokens.keys import KeySet
-from node.tokens.verify import Issuers, Verifier
-from statefulset.dev import issuer as dev_issuer
+from raftsafe.dev import issuer as dev_issuer
+from raftsafe.node.tokens.keys import KeySet
+from raftsafe.node.tokens.verify import Issuers, Verifier
 
 from ....fakes.manual_clock import ManualClock
 from ....fakes.reserved_port import reserved_port
@@ -88,4 +88,4 @@ def verifier(keys: KeySet, issuer: Issuer, clock: ManualClock) -> Iterator[Verif
 @pytest.fixture(autouse=True)
 def patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """A long timeout, so that a busy host cannot fail a test. The test of the timeout sets its own."""
-    monkeypatch.setattr("node.tokens.keys.FETCH_TIMEOUT_SECONDS", 60.0)
+    monkeypatch.setattr("raftsafe.node.tokens.keys.FETCH_TIMEOUT_SECONDS", 60.0)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
-from node.kube.kube_api import ApiUnavailable
-from node.kube.reviews import TokenReview, Undecided, User
-from node.tokens.verify import Workload
+from raftsafe.node.kube.kube_api import ApiUnavailable
+from raftsafe.node.kube.reviews import TokenReview, Undecided, User
+from raftsafe.node.tokens.verify import Workload
 
 NAME = "system:serviceaccount:shop:web"
 WEB = Workload("shop", "web", "web-0", 4e9, NAME)

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from node.kube.kube_api import ApiUnavailable
-from node.tokens.answer_cache import AnswerCache
+from raftsafe.node.kube.kube_api import ApiUnavailable
+from raftsafe.node.tokens.answer_cache import AnswerCache
 
 
 class Server:
@@ -97,7 +97,7 @@ async def test_only_approvals_are_reused_during_an_outage(server, cache, clock):
 
 
 async def test_slow_server_does_not_block_a_caller_with_a_cached_answer(server, cache, clock, monkeypatch):
-    monkeypatch.setattr("node.tokens.answer_cache.REFRESH_WAIT_SECONDS", 0.01)
+    monkeypatch.setattr("raftsafe.node.tokens.answer_cache.REFRESH_WAIT_SECONDS", 0.01)
     await cache.get("a")
     server.hold = asyncio.Event()
     clock.seconds += 20

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from node.kube.kube_api import api_context
+from raftsafe.node.kube.kube_api import api_context
 
 NAME = "kubernetes.default.svc"
 

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from node.kube.kube_api import ApiUnavailable
-from node.tokens.api_queue import INITIAL_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS, MAX_QUEUED_PER_TEAM, ApiQueue
+from raftsafe.node.kube.kube_api import ApiUnavailable
+from raftsafe.node.tokens.api_queue import INITIAL_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS, MAX_QUEUED_PER_TEAM, ApiQueue
 
 
 def queue(clock, **more):
@@ -52,7 +52,7 @@ async def test_requests_are_spread_evenly(clock, monkeypatch):
         pauses.append(seconds)
 
     its = queue(clock, rate=10.0)
-    monkeypatch.setattr("node.tokens.api_queue.asyncio.sleep", sleep)
+    monkeypatch.setattr("raftsafe.node.tokens.api_queue.asyncio.sleep", sleep)
     for _ in range(4):
         await its.ask(yes)
     assert pauses == pytest.approx([0.1, 0.2, 0.3])
@@ -65,7 +65,7 @@ async def test_backlog_is_sent_in_batches_and_never_early(clock, monkeypatch):
         pauses.append(seconds)
 
     its = queue(clock, rate=8.0, batch_seconds=0.5)
-    monkeypatch.setattr("node.tokens.api_queue.asyncio.sleep", sleep)
+    monkeypatch.setattr("raftsafe.node.tokens.api_queue.asyncio.sleep", sleep)
     for _ in range(11):
         await its.ask(yes)
     assert pauses == [0.125, 0.25, 0.375, 0.5, 1.0, 1.0, 1.0, 1.0, 1.5, 1.5]

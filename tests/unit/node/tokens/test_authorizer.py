@@ -8,13 +8,13 @@ import json
 
 import pytest
 
-from node.errors import Rejected, Retry
-from node.kube import reviews
-from node.kube.kube_api import ApiUnavailable, KubeApi
-from node.kube.reviews import Right, TokenReview, User
-from node.tokens.api_queue import ApiQueue
-from node.tokens.authorizer import UNKNOWN_TOKEN_BURST, Authorizer
-from node.tokens.verify import Issuers, Verifier, parse_unverified
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.node.kube import reviews
+from raftsafe.node.kube.kube_api import ApiUnavailable, KubeApi
+from raftsafe.node.kube.reviews import Right, TokenReview, User
+from raftsafe.node.tokens.api_queue import ApiQueue
+from raftsafe.node.tokens.authorizer import UNKNOWN_TOKEN_BURST, Authorizer
+from raftsafe.node.tokens.verify import Issuers, Verifier, parse_unverified
 
 from ....fakes.virtual_time import use_virtual_time
 from ....waiting import eventually
@@ -333,7 +333,7 @@ def teammates(count):
 @pytest.mark.parametrize("still_allowed", [False, True])
 async def test_expired_right_is_reviewed_behind_open_reviews(authorizer, api, clock, monkeypatch, users, still_allowed):
     use_virtual_time()
-    monkeypatch.setattr("node.tokens.answer_cache.REFRESH_WAIT_SECONDS", 0.001)
+    monkeypatch.setattr("raftsafe.node.tokens.answer_cache.REFRESH_WAIT_SECONDS", 0.001)
     api.rights.add((SA.name, access()))
     assert await authorizer.may(SA, access())
     if not still_allowed:
@@ -362,7 +362,7 @@ async def test_full_queue_extends_a_right_only_if_the_api_server_hangs(authorize
 
 
 async def test_cached_right_is_used_while_open_reviews_hang(authorizer, api, clock, monkeypatch):
-    monkeypatch.setattr("node.tokens.answer_cache.REFRESH_WAIT_SECONDS", 0.001)
+    monkeypatch.setattr("raftsafe.node.tokens.answer_cache.REFRESH_WAIT_SECONDS", 0.001)
     api.rights.add((SA.name, access()))
     assert await authorizer.may(SA, access())
     release, tasks = await hold_reviews(authorizer, api, [SA] * 6)

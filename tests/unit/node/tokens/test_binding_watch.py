@@ -10,16 +10,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.clock import SystemClock
-from node.errors import Rejected, Retry
-from node.kube.kube_api import KubeApi
-from node.tokens import binding_watch, resource_watch
-from node.tokens.binding_watch import MAX_OBJECTS_PER_STREAM, MIN_STREAMS, BindingWatch, WatchState
-from node.tokens.checks import TokenChecks
-from node.tokens.resource_watch import Presence
-from node.tokens.verify import PodBinding
-from statefulset.dev.issuer import NODE_TOKEN
-from statefulset.dev.reviews import Switches
+from raftsafe.dev.issuer import NODE_TOKEN
+from raftsafe.dev.reviews import Switches
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.node.base.clock import SystemClock
+from raftsafe.node.kube.kube_api import KubeApi
+from raftsafe.node.tokens import binding_watch, resource_watch
+from raftsafe.node.tokens.binding_watch import MAX_OBJECTS_PER_STREAM, MIN_STREAMS, BindingWatch, WatchState
+from raftsafe.node.tokens.checks import TokenChecks
+from raftsafe.node.tokens.resource_watch import Presence
+from raftsafe.node.tokens.verify import PodBinding
 
 from .... import waiting
 

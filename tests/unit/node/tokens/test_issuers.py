@@ -7,8 +7,8 @@ import json
 
 import pytest
 
-from node.errors import Fatal, Rejected
-from node.tokens.verify import ISSUER_TRUST_SECONDS, MAX_ISSUERS, Issuers
+from raftsafe.model.errors import Fatal, Rejected
+from raftsafe.node.tokens.verify import ISSUER_TRUST_SECONDS, MAX_ISSUERS, Issuers
 
 OLD, NEW = "https://old.example", "https://new.example"
 

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from jwt.algorithms import ECAlgorithm, RSAAlgorithm
 
-from node.tokens.jwks import MAX_KEYS, UnusableResponse, is_https, parse_keys
+from raftsafe.node.tokens.jwks import MAX_KEYS, UnusableResponse, is_https, parse_keys
 
 
 def key_set(*entries: object) -> bytes:

@@ -13,8 +13,8 @@ import pytest
 import trustme
 from aiohttp import web
 
-from node.errors import Fatal, Retry
-from node.tokens.keys import MAX_DOCUMENT_BYTES, NO_KEYS_INTERVAL_SECONDS, UNKNOWN_KEY_INTERVAL_SECONDS, KeySet
+from raftsafe.model.errors import Fatal, Retry
+from raftsafe.node.tokens.keys import MAX_DOCUMENT_BYTES, NO_KEYS_INTERVAL_SECONDS, UNKNOWN_KEY_INTERVAL_SECONDS, KeySet
 
 from ....waiting import eventually
 
@@ -170,7 +170,7 @@ async def test_stop_releases_waiting_callers(keys: KeySet, issuer: Any) -> None:
 
 
 async def test_fetch_from_a_silent_issuer_times_out(keys: KeySet, issuer: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.tokens.keys.FETCH_TIMEOUT_SECONDS", 0.2)
+    monkeypatch.setattr("raftsafe.node.tokens.keys.FETCH_TIMEOUT_SECONDS", 0.2)
     never = asyncio.Event()
 
     async def held(_: web.Request) -> web.Response:

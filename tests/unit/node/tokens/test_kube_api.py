@@ -10,12 +10,12 @@ import pytest
 import trustme
 from aiohttp import web
 
-from node.kube import kube_api as module
-from node.kube import reviews
-from node.kube.kube_api import ApiUnavailable, KubeApi
-from node.kube.reviews import Right, User
-from statefulset.dev import reviews as dev_reviews
-from statefulset.dev.issuer import NODE_TOKEN
+from raftsafe.dev import reviews as dev_reviews
+from raftsafe.dev.issuer import NODE_TOKEN
+from raftsafe.node.kube import kube_api as module
+from raftsafe.node.kube import reviews
+from raftsafe.node.kube.kube_api import ApiUnavailable, KubeApi
+from raftsafe.node.kube.reviews import Right, User
 
 READ = Right("get", "safesecrets", "", "pay", "db")
 ALICE = User("alice", "u", ("devs",), (("scopes", ("a", "b")),))

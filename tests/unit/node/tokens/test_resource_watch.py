@@ -8,9 +8,9 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
-from node.kube.kube_api import ApiUnavailable
-from node.tokens.resource_watch import LATE_SECONDS, WATCH_SECONDS, Presence, ResourceWatch
-from statefulset.dev.metadata import MetadataStore
+from raftsafe.dev.metadata import MetadataStore
+from raftsafe.node.kube.kube_api import ApiUnavailable
+from raftsafe.node.tokens.resource_watch import LATE_SECONDS, WATCH_SECONDS, Presence, ResourceWatch
 
 from .issuer import NOW
 

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from node.kube import reviews
-from node.kube.reviews import Malformed, Right, TokenReview, Undecided, User
+from raftsafe.node.kube import reviews
+from raftsafe.node.kube.reviews import Malformed, Right, TokenReview, Undecided, User
 
 ALICE = {"username": "alice", "uid": "u", "groups": ["b", "a"], "extra": {"scopes": ["x", "y"], "more": []}}
 

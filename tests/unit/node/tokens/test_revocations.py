@@ -7,10 +7,10 @@ import dataclasses
 
 import pytest
 
-from node.errors import Rejected, Retry
-from node.tokens.api_queue import ApiQueue
-from node.tokens.resource_watch import Presence
-from node.tokens.revocations import RECHECK_SECONDS, REVIEW_INTERVAL_SECONDS, Revocations
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.node.tokens.api_queue import ApiQueue
+from raftsafe.node.tokens.resource_watch import Presence
+from raftsafe.node.tokens.revocations import RECHECK_SECONDS, REVIEW_INTERVAL_SECONDS, Revocations
 
 from .reviews import GRACE, NAME, WEB, Server, turn
 
@@ -102,7 +102,7 @@ async def test_confirmation_requires_a_response_from_the_api_server(server, revi
     server.away = True
     with pytest.raises(Retry):
         await reviews.confirmed("unknown", WEB)
-    monkeypatch.setattr("node.tokens.revocations.CONFIRMATION_WAIT_SECONDS", 0.01)
+    monkeypatch.setattr("raftsafe.node.tokens.revocations.CONFIRMATION_WAIT_SECONDS", 0.01)
     server.away, server.hold = False, asyncio.Event()
     clock.seconds += 20
     with pytest.raises(Retry):
@@ -132,7 +132,7 @@ async def test_admission_does_not_wait_during_an_outage(server, reviews, clock):
 
 
 async def test_slow_server_delays_a_new_stream_only_briefly(server, reviews, monkeypatch):
-    monkeypatch.setattr("node.tokens.revocations.FIRST_REVIEW_WAIT_SECONDS", 0.01)
+    monkeypatch.setattr("raftsafe.node.tokens.revocations.FIRST_REVIEW_WAIT_SECONDS", 0.01)
     server.hold, server.dead = asyncio.Event(), {"t"}
     await reviews.admit("t", WEB)
     assert not revoked(reviews)
@@ -187,7 +187,7 @@ async def test_after_the_grace_period_new_streams_are_rejected_and_open_ones_con
 
 
 async def test_number_of_tracked_tokens_is_bounded(server, reviews, monkeypatch):
-    monkeypatch.setattr("node.tokens.revocations.MAX_TOKENS", 10)
+    monkeypatch.setattr("raftsafe.node.tokens.revocations.MAX_TOKENS", 10)
     for number in range(50):
         await reviews.admit(f"t{number}", WEB)
     assert len(reviews._tokens) == 10
@@ -242,7 +242,7 @@ async def test_recently_accepted_token_is_admitted_without_waiting(server, revie
 @pytest.mark.parametrize("trouble", ["down", "slow", "down after one refusal"])
 async def test_token_with_an_old_review_is_admitted_without_a_response(server, reviews, clock, monkeypatch, trouble):
     await reviews.admit("t", WEB)
-    monkeypatch.setattr("node.tokens.revocations.FIRST_REVIEW_WAIT_SECONDS", 0.01)
+    monkeypatch.setattr("raftsafe.node.tokens.revocations.FIRST_REVIEW_WAIT_SECONDS", 0.01)
     clock.seconds += 600
     if trouble == "down after one refusal":
         server.dead.add("t")
@@ -270,7 +270,7 @@ async def check_in_order(reviews, clock, tokens: list[str], seconds: int) -> set
 @pytest.fixture
 def overloaded(monkeypatch) -> list[str]:
     """The tokens of a node that needs 100 s to review them all, which is over twice the interval between reviews."""
-    monkeypatch.setattr("node.tokens.revocations.MAX_OPEN_REVIEWS", 2)
+    monkeypatch.setattr("raftsafe.node.tokens.revocations.MAX_OPEN_REVIEWS", 2)
     return [f"t{number}" for number in range(40)]
 
 

@@ -13,10 +13,10 @@ import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from hypothesis import HealthCheck, example, given, settings
 
-from node.errors import Fatal, Rejected, Retry
-from node.settings import MAX_TOKEN
-from node.tokens.keys import KeySet
-from node.tokens.verify import CLOCK_LEEWAY_SECONDS, Issuers, PodBinding, Verifier, Workload, own_machine
+from raftsafe.model.errors import Fatal, Rejected, Retry
+from raftsafe.node.settings import MAX_TOKEN
+from raftsafe.node.tokens.keys import KeySet
+from raftsafe.node.tokens.verify import CLOCK_LEEWAY_SECONDS, Issuers, PodBinding, Verifier, Workload, own_machine
 
 from ....fakes.kube_names import labels, subdomains
 
@@ -444,7 +444,7 @@ async def test_withdrawn_key_invalidates_cached_tokens(
 async def test_token_cache_is_bounded(
     verifier: Verifier, issuer: Any, ec_signer: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("node.tokens.verify.MAX_CACHED_TOKENS", 3)
+    monkeypatch.setattr("raftsafe.node.tokens.verify.MAX_CACHED_TOKENS", 3)
     for _ in range(6):
         await verifier.verify(ec_signer.sign(issuer.claims()))
     assert len(verifier._verified) == 3

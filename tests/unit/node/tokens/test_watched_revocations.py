@@ -7,17 +7,17 @@ import dataclasses
 
 import pytest
 
-from node.errors import Rejected, Retry
-from node.tokens.api_queue import ApiQueue
-from node.tokens.resource_watch import Presence
-from node.tokens.revocations import (
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.node.tokens.api_queue import ApiQueue
+from raftsafe.node.tokens.resource_watch import Presence
+from raftsafe.node.tokens.revocations import (
     BURST_DELAY_SECONDS,
     BURST_STREAMS_PER_SECOND,
     REVIEW_INTERVAL_SECONDS,
     SIGNER_REVIEW_SECONDS,
     Revocations,
 )
-from node.tokens.verify import PodBinding, Workload
+from raftsafe.node.tokens.verify import PodBinding, Workload
 
 from .reviews import GRACE, WEB, Server, turn
 
@@ -128,7 +128,7 @@ async def test_withdrawn_key_ends_its_streams_within_a_minute(node):
 
 @pytest.mark.parametrize("trouble", ["failing", "slow"])
 async def test_absent_pod_is_not_admitted_without_a_review(node, monkeypatch, trouble):
-    monkeypatch.setattr("node.tokens.revocations.FIRST_REVIEW_WAIT_SECONDS", 0.01)
+    monkeypatch.setattr("raftsafe.node.tokens.revocations.FIRST_REVIEW_WAIT_SECONDS", 0.01)
     node.server.away, node.server.hold = trouble == "failing", asyncio.Event() if trouble == "slow" else None
     node.presence["stolen"] = Presence.ABSENT
     with pytest.raises(Retry, match="seems to be deleted"):

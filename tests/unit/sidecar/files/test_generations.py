@@ -7,14 +7,14 @@ import os
 
 import pytest
 
-from sidecar.files import generations as files_module
-from sidecar.files import manifest as mf
-from sidecar.files import tree as tree_module
-from sidecar.files.generations import Generations, RenderedFile
-from sidecar.files.inventory import FilesUpdate
-from sidecar.files.tree import WriteError, write_status
-from sidecar.wire import reasons
-from sidecar.wire.messages import Secret
+from raftsafe.sidecar.files import generations as files_module
+from raftsafe.sidecar.files import manifest as mf
+from raftsafe.sidecar.files import tree as tree_module
+from raftsafe.sidecar.files.generations import Generations, RenderedFile
+from raftsafe.sidecar.files.inventory import FilesUpdate
+from raftsafe.sidecar.files.tree import WriteError, write_status
+from raftsafe.sidecar.wire import reasons
+from raftsafe.sidecar.wire.messages import Secret
 
 from ....fakes.failing_os import Faulty, Full, calls
 

@@ -8,14 +8,14 @@ import tempfile
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sidecar.files import in_use
-from sidecar.files.generations import Generations
-from sidecar.files.inventory import FilesUpdate
-from sidecar.files.manifest import FILE
-from sidecar.settings import notify_rule, render_rules
-from sidecar.settings.environment import Settings
-from sidecar.wire import names
-from sidecar.wire.messages import Secret
+from raftsafe.sidecar.files import in_use
+from raftsafe.sidecar.files.generations import Generations
+from raftsafe.sidecar.files.inventory import FilesUpdate
+from raftsafe.sidecar.files.manifest import FILE
+from raftsafe.sidecar.settings import notify_rule, render_rules
+from raftsafe.sidecar.settings.environment import Settings
+from raftsafe.sidecar.wire import names
+from raftsafe.sidecar.wire.messages import Secret
 
 
 def opened(folder):

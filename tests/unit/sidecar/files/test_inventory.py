@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from sidecar.files.inventory import Inventory, SavedState
-from sidecar.wire import messages as m
-from sidecar.wire import names, reasons
+from raftsafe.sidecar.files.inventory import Inventory, SavedState
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire import names, reasons
 
 
 def secret(name="a/b", version=1, index=5):

@@ -6,8 +6,8 @@ import stat
 
 import pytest
 
-from sidecar.files import volume
-from sidecar.settings.environment import SettingsError
+from raftsafe.sidecar.files import volume
+from raftsafe.sidecar.settings.environment import SettingsError
 
 
 def test_launcher_is_executable_by_all_and_rewritten_only_if_it_differs(memory, monkeypatch):

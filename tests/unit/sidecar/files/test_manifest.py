@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from sidecar.files import manifest as mf
-from sidecar.files.manifest import Manifest, SecretEntry
+from raftsafe.sidecar.files import manifest as mf
+from raftsafe.sidecar.files.manifest import Manifest, SecretEntry
 
 GOOD = Manifest(
     7, True, {"a/b": SecretEntry(3, "b", ("value",)), "c/d": SecretEntry(1, "@c/d", ("k", "l"))}, {"a/b": 3, "x/y": 9}

@@ -8,8 +8,8 @@ import tempfile
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sidecar.files import mirror
-from sidecar.files.mirror import File, Mirror
+from raftsafe.sidecar.files import mirror
+from raftsafe.sidecar.files.mirror import File, Mirror
 
 PATHS = st.sampled_from(["a", "b", ".hidden", "a/b", "dir/a", "dir/deep/a", "dir"])
 FILES = st.dictionaries(PATHS, st.builds(File, st.binary(max_size=2), st.sampled_from([0o400, 0o644, 0o755]))).filter(

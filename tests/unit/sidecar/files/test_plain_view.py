@@ -8,12 +8,12 @@ import json
 
 import pytest
 
-from sidecar.files import tree
-from sidecar.files.generations import Generations, RenderedFile
-from sidecar.files.inventory import FilesUpdate
-from sidecar.files.plain_view import PlainView
-from sidecar.files.tree import WriteError
-from sidecar.wire.messages import Secret
+from raftsafe.sidecar.files import tree
+from raftsafe.sidecar.files.generations import Generations, RenderedFile
+from raftsafe.sidecar.files.inventory import FilesUpdate
+from raftsafe.sidecar.files.plain_view import PlainView
+from raftsafe.sidecar.files.tree import WriteError
+from raftsafe.sidecar.wire.messages import Secret
 
 from ....fakes.failing_os import Faulty, Full, calls
 

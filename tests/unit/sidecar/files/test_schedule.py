@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.files.inventory import Inventory, SavedState
-from sidecar.files.schedule import REMOVAL_DELAY_SECONDS, RENDER_RETRY_SECONDS, RETRY_SECONDS, WriteSchedule
-from sidecar.wire import messages as m
-from sidecar.wire import reasons
+from raftsafe.sidecar.files.inventory import Inventory, SavedState
+from raftsafe.sidecar.files.schedule import REMOVAL_DELAY_SECONDS, RENDER_RETRY_SECONDS, RETRY_SECONDS, WriteSchedule
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire import reasons
 
 
 class Pod:

@@ -6,9 +6,9 @@ import os
 
 import pytest
 
-from sidecar.files import volume
-from sidecar.settings.environment import SettingsError
-from sidecar.settings.mounts import file_system
+from raftsafe.sidecar.files import volume
+from raftsafe.sidecar.settings.environment import SettingsError
+from raftsafe.sidecar.settings.mounts import file_system
 
 
 def test_file_system_distinguishes_memory_from_disk(memory):

@@ -7,9 +7,9 @@ import socket
 
 import pytest
 
-from sidecar.link.dialer import DNS_WAIT_SECONDS, AddressCache
-from sidecar.link.schedule import Route
-from sidecar.settings.environment import Node
+from raftsafe.sidecar.link.dialer import DNS_WAIT_SECONDS, AddressCache
+from raftsafe.sidecar.link.schedule import Route
+from raftsafe.sidecar.settings.environment import Node
 
 from ....fakes.virtual_time import use_virtual_time
 

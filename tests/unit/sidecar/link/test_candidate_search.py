@@ -5,10 +5,10 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sidecar.link import health as lo
-from sidecar.link.health import CandidateSearch
-from sidecar.link.schedule import Route
-from sidecar.settings.environment import Node
+from raftsafe.sidecar.link import health as lo
+from raftsafe.sidecar.link.health import CandidateSearch
+from raftsafe.sidecar.link.schedule import Route
+from raftsafe.sidecar.settings.environment import Node
 
 A, B, C = (Route(Node(f"safe-{number}", 8400), f"10.0.0.{number}") for number in range(3))
 chance = st.floats(0, 1)

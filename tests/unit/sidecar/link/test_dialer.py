@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from sidecar.link.dialer import TCP_HEAD_START_SECONDS, TLS_HEAD_START_SECONDS, NoneReached, race
-from sidecar.link.schedule import Route
-from sidecar.settings.environment import Node
+from raftsafe.sidecar.link.dialer import TCP_HEAD_START_SECONDS, TLS_HEAD_START_SECONDS, NoneReached, race
+from raftsafe.sidecar.link.schedule import Route
+from raftsafe.sidecar.settings.environment import Node
 
 from ....fakes.virtual_time import use_virtual_time
 

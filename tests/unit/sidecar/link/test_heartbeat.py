@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.link.health import DISCONNECT_AFTER_INTERVALS, MIN_ANSWER_INTERVALS, PING_AFTER_INTERVALS, Heartbeat
+from raftsafe.sidecar.link.health import (
+    DISCONNECT_AFTER_INTERVALS,
+    MIN_ANSWER_INTERVALS,
+    PING_AFTER_INTERVALS,
+    Heartbeat,
+)
 
 
 @pytest.fixture

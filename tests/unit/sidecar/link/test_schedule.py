@@ -7,7 +7,7 @@ from collections import Counter
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sidecar.link.schedule import (
+from raftsafe.sidecar.link.schedule import (
     FIRST_BACK_OFF_SECONDS,
     MAX_BACK_OFF_SECONDS,
     REFUSED_PAUSE_SECONDS,
@@ -15,7 +15,7 @@ from sidecar.link.schedule import (
     Route,
     dial_order,
 )
-from sidecar.settings.environment import Node
+from raftsafe.sidecar.settings.environment import Node
 
 NODES = tuple(Node(f"safe-{n}", 8400) for n in range(3))
 ROUTES = [Route(node, f"10.0.0.{n}") for n, node in enumerate(NODES)]

@@ -9,8 +9,8 @@ import ssl
 import pytest
 import trustme
 
-from sidecar.link import stream
-from sidecar.link.stream import CaFileError
+from raftsafe.sidecar.link import stream
+from raftsafe.sidecar.link.stream import CaFileError
 
 
 @pytest.mark.parametrize(

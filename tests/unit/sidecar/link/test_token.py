@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from sidecar.link import token as module
-from sidecar.link.token import TokenFileError, parse, read, seconds_until_next_read
+from raftsafe.sidecar.link import token as module
+from raftsafe.sidecar.link.token import TokenFileError, parse, read, seconds_until_next_read
 
 
 def test_parse_extracts_namespace_and_expiry(token):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.notify.schedule import FollowUp
-from sidecar.settings.notify_rule import NotifyRule, VerifyRule
+from raftsafe.sidecar.notify.schedule import FollowUp
+from raftsafe.sidecar.settings.notify_rule import NotifyRule, VerifyRule
 
 URL = "http://127.0.0.1/"
 TICKS_PER_SECOND = 10

@@ -12,10 +12,10 @@ import uuid
 
 import pytest
 
-from sidecar.notify import send
-from sidecar.notify.check import check
-from sidecar.settings.notify_rule import NotifyRule
-from sidecar.wire.reasons import NotifyWords
+from raftsafe.sidecar.notify import send
+from raftsafe.sidecar.notify.check import check
+from raftsafe.sidecar.settings.notify_rule import NotifyRule
+from raftsafe.sidecar.wire.reasons import NotifyWords
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="it starts processes as other users")
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sidecar.notify.schedule import FollowUp
-from sidecar.settings.notify_rule import RESTART_DUE, NotifyRule, VerifyRule
+from raftsafe.sidecar.notify.schedule import FollowUp
+from raftsafe.sidecar.settings.notify_rule import RESTART_DUE, NotifyRule, VerifyRule
 
 NOTIFY = NotifyRule("signal", "HUP", "app", debounce=1.0, retries=1)
 UNLIMITED = NotifyRule("signal", "HUP", "app")

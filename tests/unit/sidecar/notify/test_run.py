@@ -11,10 +11,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from sidecar.notify import run as module
-from sidecar.notify.run import Notifier
-from sidecar.notify.send import Check, Outcome
-from sidecar.settings.notify_rule import NotifyRule, VerifyRule
+from raftsafe.sidecar.notify import run as module
+from raftsafe.sidecar.notify.run import Notifier
+from raftsafe.sidecar.notify.send import Check, Outcome
+from raftsafe.sidecar.settings.notify_rule import NotifyRule, VerifyRule
 
 from .... import waiting
 from ....fakes.virtual_time import use_virtual_time

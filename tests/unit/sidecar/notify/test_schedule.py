@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from sidecar.notify.schedule import MAX_DEBOUNCES, NotificationSchedule
-from sidecar.settings.notify_rule import NotifyRule
+from raftsafe.sidecar.notify.schedule import MAX_DEBOUNCES, NotificationSchedule
+from raftsafe.sidecar.settings.notify_rule import NotifyRule
 
 
 def made(**options):

@@ -11,9 +11,9 @@ import time
 
 import pytest
 
-from sidecar.notify import send
-from sidecar.settings.notify_rule import NotifyRule
-from sidecar.wire.reasons import is_absence, is_rejection
+from raftsafe.sidecar.notify import send
+from raftsafe.sidecar.settings.notify_rule import NotifyRule
+from raftsafe.sidecar.wire.reasons import is_absence, is_rejection
 
 from ....waiting import until
 

@@ -12,10 +12,10 @@ from http import HTTPStatus
 import pytest
 import trustme
 
-from sidecar.notify.send import Outcome, http_request, probe
-from sidecar.settings._route import Route
-from sidecar.settings.notify_rule import VerifyRule
-from sidecar.wire.reasons import is_absence, is_rejection
+from raftsafe.sidecar.notify.send import Outcome, http_request, probe
+from raftsafe.sidecar.settings.notify_rule import VerifyRule
+from raftsafe.sidecar.settings.route import Route
+from raftsafe.sidecar.wire.reasons import is_absence, is_rejection
 
 from ....waiting import with_growing_timeout
 

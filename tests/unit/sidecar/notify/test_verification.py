@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from sidecar.notify.schedule import MAX_PAUSE_SECONDS, VerificationSchedule
-from sidecar.settings.notify_rule import VerifyRule
+from raftsafe.sidecar.notify.schedule import MAX_PAUSE_SECONDS, VerificationSchedule
+from raftsafe.sidecar.settings.notify_rule import VerifyRule
 
 
 def made(**options):

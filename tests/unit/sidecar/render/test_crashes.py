@@ -8,13 +8,13 @@ import os
 import msgpack
 import pytest
 
-from sidecar import child_process
-from sidecar.files.generations import Generations
-from sidecar.render._crashes import Crashes
-from sidecar.render.renderer import Renderer, render_templates
-from sidecar.render.template import render_all
-from sidecar.settings.render_rules import parse
-from sidecar.wire.messages import Secret
+from raftsafe.sidecar import child_process
+from raftsafe.sidecar.files.generations import Generations
+from raftsafe.sidecar.render.crashes import Crashes
+from raftsafe.sidecar.render.renderer import Renderer, render_templates
+from raftsafe.sidecar.render.template import render_all
+from raftsafe.sidecar.settings.render_rules import parse
+from raftsafe.sidecar.wire.messages import Secret
 
 MINUTE = 60
 HOUR = 60 * MINUTE

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sidecar.render import formats
-from sidecar.render.formats import RenderError
-from sidecar.settings import render_rules
+from raftsafe.sidecar.render import formats
+from raftsafe.sidecar.render.formats import RenderError
+from raftsafe.sidecar.settings import render_rules
 
 SECRETS = {
     "shop/tf": {"TF_VAR_api_token": b"a", "https_proxy": b"b", "es.user": b"c"},

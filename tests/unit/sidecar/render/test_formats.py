@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
-from sidecar.render import formats as module
-from sidecar.render.formats import RenderError, needed_secrets, render
-from sidecar.settings.render_rules import RenderRule
+from raftsafe.sidecar.render import formats as module
+from raftsafe.sidecar.render.formats import RenderError, needed_secrets, render
+from raftsafe.sidecar.settings.render_rules import RenderRule
 
 ONE = {"shop/db": {"user": b"u", "pass-word": b"it's $HOME\nx"}}
 MANY = {"shop/db": {"user": b"u"}, "shop/api-key": {"value": b"k v"}, "other/db": {"user": b"o"}}

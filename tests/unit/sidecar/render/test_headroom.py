@@ -9,12 +9,12 @@ import sys
 import msgpack
 import pytest
 
-from sidecar.render import headroom
+from raftsafe.sidecar.render import headroom
 
 pytestmark = pytest.mark.slow
 
 MIB = 1 << 20
-PROGRAM = "import sys; from sidecar.render import headroom, template; headroom._CGROUP = sys.argv[1]; template.main()"
+PROGRAM = "import sys; from raftsafe.sidecar.render import headroom, template; headroom._CGROUP = sys.argv[1]; template.main()"
 
 
 def cgroup(folder, version, limit, processes=24, files=0):

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from sidecar.render import _inputs, template
+from raftsafe.sidecar.render import inputs, template
 
 SECRETS = {"shop/a": {"value": b"b"}, "shop/b": {"value": b"2", "secret": b"3"}, "far/c": {"value": b"4"}}
 PLAIN = {
@@ -25,7 +25,7 @@ OTHERS = (
 
 @pytest.mark.parametrize("text", PLAIN)
 def test_plain_names_are_recognized(text):
-    assert _inputs.readable(text, list(SECRETS), "shop") == PLAIN[text]
+    assert inputs.readable(text, list(SECRETS), "shop") == PLAIN[text]
 
 
 @pytest.mark.slow
@@ -34,5 +34,5 @@ def test_jinja2_gives_the_same_result_with_only_the_readable_secrets():
     pieces = [*PLAIN, *OTHERS, *["{#", "#}", "{{ '", "' }}", "{", "}", '"', "\n", "{% raw %}", "{% endraw %}"] * 3]
     texts = [*OTHERS, *("".join(chance.choices(pieces, k=3)) for _ in range(400))]
     whole = [(text, text, list(SECRETS)) for text in texts]
-    narrowed = [(text, text, _inputs.readable(text, list(SECRETS), "shop")) for text in texts]
+    narrowed = [(text, text, inputs.readable(text, list(SECRETS), "shop")) for text in texts]
     assert template.render_all("shop", SECRETS, narrowed) == template.render_all("shop", SECRETS, whole)

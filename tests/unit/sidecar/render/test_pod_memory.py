@@ -51,7 +51,7 @@ def test_template_gets_what_the_application_leaves_and_is_not_killed(group, memo
         trap 'rm $cache' EXIT
         truncate -s {cached}M $cache
         cat $cache $cache >/dev/null
-        "$0" -m sidecar.render.template
+        "$0" -m raftsafe.sidecar.render.template
     """
     contents, _, failed = msgpack.unpackb(subprocess.check_output(["sh", "-ec", script, sys.executable], input=request))
     if fits:

@@ -8,11 +8,11 @@ import sys
 import msgpack
 import pytest
 
-from sidecar.render import template
+from raftsafe.sidecar.render import template
 
 OBSERVED_PROCESS = """
 import resource, sys
-from sidecar.render import template
+from raftsafe.sidecar.render import template
 
 limits = []
 

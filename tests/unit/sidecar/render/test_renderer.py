@@ -7,14 +7,14 @@ import os
 
 import pytest
 
-from sidecar.files.generations import Generations
-from sidecar.files.inventory import FilesUpdate
-from sidecar.files.tree import WriteError
-from sidecar.render import renderer as module
-from sidecar.render.renderer import Renderer, render_templates
-from sidecar.render.template import MAX_CPU_SECONDS
-from sidecar.settings.render_rules import MAX_TEMPLATE_CHARACTERS, RenderRule, parse, parse_env
-from sidecar.wire.messages import Secret
+from raftsafe.sidecar.files.generations import Generations
+from raftsafe.sidecar.files.inventory import FilesUpdate
+from raftsafe.sidecar.files.tree import WriteError
+from raftsafe.sidecar.render import renderer as module
+from raftsafe.sidecar.render.renderer import Renderer, render_templates
+from raftsafe.sidecar.render.template import MAX_CPU_SECONDS
+from raftsafe.sidecar.settings.render_rules import MAX_TEMPLATE_CHARACTERS, RenderRule, parse, parse_env
+from raftsafe.sidecar.wire.messages import Secret
 
 pytestmark = pytest.mark.slow
 

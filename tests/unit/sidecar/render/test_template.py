@@ -9,10 +9,10 @@ import jinja2
 import msgpack
 import pytest
 
-from sidecar.render import template as module
-from sidecar.render import values
-from sidecar.render.template import render_all
-from sidecar.settings.render_rules import FILTERS
+from raftsafe.sidecar.render import template as module
+from raftsafe.sidecar.render import values
+from raftsafe.sidecar.render.template import render_all
+from raftsafe.sidecar.settings.render_rules import FILTERS
 
 SECRETS = {
     "shop/db": {"user": b"u", "password": b"canary-1"},
@@ -84,7 +84,7 @@ def test_template_renders_the_expected_text(text, made):
     ("text", "error"),
     [
         ("a\n{{ missing }}", "line 2: something is undefined: 'missing' is undefined"),
-        ("{{ secrets.shop.db }}", "line 1: something is undefined: 'sidecar.render.template.Visible object' has no attribute 'shop'"),
+        ("{{ secrets.shop.db }}", "line 1: something is undefined: 'raftsafe.sidecar.render.template.Visible object' has no attribute 'shop'"),
         ("{{ secret('nope') }}", "line 1: a value is missing or has the wrong type: there is no secret nope"),
         ("\n\n{{ secret('db', 'x') }}", "line 3: a value is missing or has the wrong type: db has no field x"),
         ("{{ secret('other/bin') }}", "a value is not UTF-8 text; use the filter b64encode"),
@@ -204,7 +204,7 @@ def test_too_much_output_is_an_error():
 def child(text, secrets=SECRETS):
     request = msgpack.packb(["shop", secrets, [["f.conf", text, list(secrets)]], []])
     return subprocess.run(
-        [sys.executable, "-m", "sidecar.render.template"], input=request, capture_output=True, check=False
+        [sys.executable, "-m", "raftsafe.sidecar.render.template"], input=request, capture_output=True, check=False
     )
 
 
@@ -221,7 +221,7 @@ def test_child_process_is_limited_in_memory(text):
 
 
 def test_large_template_is_rendered_by_a_python_that_was_built_for_old_systems():
-    code = "import mmap, sidecar.render.template as t; vars(mmap).pop('MADV_FREE', None); t.main()"
+    code = "import mmap, raftsafe.sidecar.render.template as t; vars(mmap).pop('MADV_FREE', None); t.main()"
     request = msgpack.packb(["shop", SECRETS, [["f", "{{ (secret('key') * 2000000) | length }}", ["shop/key"]]], []])
     output = subprocess.check_output([sys.executable, "-c", code], input=request)
     assert msgpack.unpackb(output) == [{"f": b"16000000"}, {}, {}]
@@ -244,7 +244,7 @@ def test_error_without_jinja2_names_the_package_to_install(monkeypatch):
 
 
 def test_sidecar_does_not_import_jinja2():
-    code = "import sys, sidecar.client\nprint({'jinja2', 'http.client', 'subprocess', 'sidecar.render.template'} & set(sys.modules))"
+    code = "import sys, raftsafe.sidecar.client\nprint({'jinja2', 'http.client', 'subprocess', 'raftsafe.sidecar.render.template'} & set(sys.modules))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True, text=True)
     assert done.stdout in ("set()\n", "{'subprocess'}\n"), "asyncio imports subprocess itself"
 
@@ -264,7 +264,7 @@ def test_value_of_only_punctuation_is_not_repeated_in_an_error(text, value):
 
 def test_oom_score_is_raised_before_inspection_is_blocked():
     code = (
-        "from sidecar import memory\nfrom sidecar.render import template\n"
+        "from raftsafe.sidecar import memory\nfrom raftsafe.sidecar.render import template\n"
         "memory.block_inspection = lambda: print(open('/proc/self/oom_score_adj').read())\n"
         "template.resource.setrlimit = lambda *_: None\ntemplate.confine(0)\n"
     )

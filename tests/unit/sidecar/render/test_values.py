@@ -10,7 +10,7 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sidecar.render import template, values
+from raftsafe.sidecar.render import template, values
 
 MAP = '{"pin": "0042", "user": "app"}'
 SECRETS = {"shop/db": {"user": b"app", "pin": b"0042"}}

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.settings import render_rules
-from sidecar.settings.environment import SettingsError, load
+from raftsafe.sidecar.settings import render_rules
+from raftsafe.sidecar.settings.environment import SettingsError, load
 
 from .environment import GOOD
 

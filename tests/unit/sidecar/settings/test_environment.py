@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.settings.environment import ALLOW_DISK, Node, SettingsError, load
+from raftsafe.sidecar.settings.environment import ALLOW_DISK, Node, SettingsError, load
 
 from .environment import GOOD
 

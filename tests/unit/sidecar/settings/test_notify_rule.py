@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.settings import notify_rule
-from sidecar.settings.notify_rule import NotifyRule
+from raftsafe.sidecar.settings import notify_rule
+from raftsafe.sidecar.settings.notify_rule import NotifyRule
 
 
 def test_valid_notify_rule_is_parsed():

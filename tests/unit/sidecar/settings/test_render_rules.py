@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from sidecar.settings import render_rules
-from sidecar.settings.environment import SettingsError, load
-from sidecar.settings.render_rules import RenderRule
+from raftsafe.sidecar.settings import render_rules
+from raftsafe.sidecar.settings.environment import SettingsError, load
+from raftsafe.sidecar.settings.render_rules import RenderRule
 
 
 def test_short_form_is_parsed():

@@ -9,7 +9,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sidecar.settings.replacement import Item, Replacement, VariableSource, Volume, VolumeSource, parse, unparse
+from raftsafe.sidecar.settings.replacement import (
+    Item,
+    Replacement,
+    VariableSource,
+    Volume,
+    VolumeSource,
+    parse,
+    unparse,
+)
 
 KEYS = st.sampled_from(["a", "tls.crt", ".hidden"])
 SECRETS = st.sampled_from(["shop/db", "shop/app.tls"])

@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from sidecar.settings import saved_text
+from raftsafe.sidecar.settings import saved_text
 
 TEXT = "user=zürich\nsign=€😀\n"
 

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from sidecar.settings import _swap
+from raftsafe.sidecar.settings import swap
 
 HEADER = "Filename Type Size Used Priority\n"
 AREA = "/dev/sda2 partition 8388604 0 -2\n"
@@ -33,10 +33,10 @@ def test_swapping_needs_a_device_and_a_cgroup_that_allows_it(
     for group, limit in limits.items():
         (tmp_path / group).mkdir(parents=True, exist_ok=True)
         (tmp_path / group / "memory.swap.max").write_text(limit + "\n")
-    monkeypatch.setattr(_swap, "SWAPS", str(tmp_path / "swaps"))
-    monkeypatch.setattr(_swap, "MEMBERSHIP", str(tmp_path / "membership"))
-    monkeypatch.setattr(_swap, "CGROUP", str(tmp_path))
-    assert _swap.can_be_swapped() is expected
+    monkeypatch.setattr(swap, "SWAPS", str(tmp_path / "swaps"))
+    monkeypatch.setattr(swap, "MEMBERSHIP", str(tmp_path / "membership"))
+    monkeypatch.setattr(swap, "CGROUP", str(tmp_path))
+    assert swap.can_be_swapped() is expected
 
 
 @pytest.mark.slow
@@ -46,7 +46,7 @@ def test_store_reports_unlocked_memory_only_with_swap(tmp_path, package, functio
     (tmp_path / "swaps").write_text(HEADER + areas)
     code = (
         "import resource; resource.setrlimit(resource.RLIMIT_MEMLOCK, (0, 0));"
-        "from sidecar.settings import _swap; _swap.SWAPS = 'swaps'; _swap.CGROUP = '.';"
+        "from raftsafe.sidecar.settings import _swap; _swap.SWAPS = 'swaps'; _swap.CGROUP = '.';"
         f"from {package}.__main__ import {function}; print(*{function}(), end='')"
     )
     output = subprocess.check_output([sys.executable, "-c", code], cwd=tmp_path, text=True)

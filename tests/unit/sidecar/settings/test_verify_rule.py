@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.settings import notify_rule
-from sidecar.settings.notify_rule import VerifyRule
+from raftsafe.sidecar.settings import notify_rule
+from raftsafe.sidecar.settings.notify_rule import VerifyRule
 
 URL = "http://127.0.0.1:8080/healthz"
 

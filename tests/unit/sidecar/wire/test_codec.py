@@ -6,9 +6,9 @@ from typing import Annotated
 
 import pytest
 
-from sidecar.wire import codec, names
-from sidecar.wire.codec import OMIT_EMPTY, OPTIONAL, canonical_address
-from sidecar.wire.frames import ProtocolError
+from raftsafe.sidecar.wire import codec, names
+from raftsafe.sidecar.wire.codec import OMIT_EMPTY, OPTIONAL, canonical_address
+from raftsafe.sidecar.wire.frames import ProtocolError
 
 
 @pytest.mark.parametrize(

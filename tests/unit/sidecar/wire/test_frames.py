@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgpack
 import pytest
 
-from sidecar.wire import frames
-from sidecar.wire.frames import FrameReader, ProtocolError, decode, encode
+from raftsafe.sidecar.wire import frames
+from raftsafe.sidecar.wire.frames import FrameReader, ProtocolError, decode, encode
 
 
 def framed(payload: bytes) -> bytes:

@@ -6,11 +6,11 @@ import dataclasses
 
 import pytest
 
-from sidecar.wire import frames, names
-from sidecar.wire import messages as m
-from sidecar.wire.codec import MAX_NUMBER
-from sidecar.wire.frames import FrameReader, ProtocolError
-from sidecar.wire.messages import MAX_STARTED
+from raftsafe.sidecar.wire import frames, names
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.codec import MAX_NUMBER
+from raftsafe.sidecar.wire.frames import FrameReader, ProtocolError
+from raftsafe.sidecar.wire.messages import MAX_STARTED
 
 HELLO = m.Hello((1, 2), "secret-token", "web-0", "i", "agent", 7, {"a/b": 3}, ("a/b", "c/d"), "init")
 ALL = [

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.wire import names
+from raftsafe.sidecar.wire import names
 
 
 @pytest.mark.parametrize("name", ["a/b", "shop/db", "a-1/b.c-d", "x" * 63 + "/" + "y" * 253, "0/0"])

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from sidecar.wire import frames
-from sidecar.wire import messages as m
-from sidecar.wire.frames import ProtocolError
-from sidecar.wire.protocol import VERSIONS, ClientProtocol, ServerProtocol, State, negotiate
+from raftsafe.sidecar.wire import frames
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import ProtocolError
+from raftsafe.sidecar.wire.protocol import VERSIONS, ClientProtocol, ServerProtocol, State, negotiate
 
 HELLO = m.Hello((1, 2), "t", "p", "i", "a")
 WELCOME = m.Welcome(2, "n", 5, 2000, False, "c")

@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from sidecar.wire import messages, reasons
+from raftsafe.sidecar.wire import messages, reasons
 
 
 def test_reason_codes_are_stable():

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from sidecar.wire import messages as m
-from sidecar.wire.frames import ProtocolError
-from sidecar.wire.protocol import ClientProtocol, ServerProtocol, negotiate
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.frames import ProtocolError
+from raftsafe.sidecar.wire.protocol import ClientProtocol, ServerProtocol, negotiate
 
 VECTORS = json.loads((Path(__file__).parents[3] / "vectors" / "wire_v1.json").read_text())
 CLIENT = {name: bytes.fromhex(text) for name, text in VECTORS["client"].items()}

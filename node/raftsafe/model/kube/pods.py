@@ -1,0 +1,241 @@
+"""Reads from a pod's spec which secrets it requests, and how its sidecars are configured.
+
+`store` is the namespace of the store whose sidecars count, or "" for any store. A sidecar's *mode* is "init" if it
+exits after writing the files, and "run" if it keeps them updated.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import PurePosixPath
+from typing import Any, Final, NamedTuple
+
+from raftsafe.model.kube import short_verify
+from raftsafe.model.kube.lenient import convert
+from raftsafe.model.kube.pod import AnyPod, Container, Probe, decode
+from raftsafe.sidecar.settings import render_rules, replacement
+from raftsafe.sidecar.settings.replacement import Replacement
+from raftsafe.sidecar.wire import names
+
+_STORE: Final = re.compile(r"\bsafe-delivery\.([a-z0-9-]+)")
+_WORD: Final = re.compile(r"[a-z0-9./-]+")
+_REPLACE: Final = "raftsafe.io/replace-secrets"
+
+
+class Request(NamedTuple):
+    """What one sidecar asks for."""
+
+    mode: str
+    named: frozenset[str]
+    """The secrets that it names. If there are none, it gets all that are granted."""
+    excluded: frozenset[str] = frozenset()
+    """The secrets that it does not get, because they replace Secrets to which the pod has no reference."""
+
+
+def _sidecars(pod: AnyPod, store: str) -> Iterator[tuple[str, dict[str, str]]]:
+    """Yield the mode and the environment of each of the pod's sidecars that uses this store, or names no store.
+
+    A sidecar's store is the namespace in the addresses of SAFE_NODES.
+    """
+    spec = decode(pod).spec
+    for containers, are_inits in ((spec.init_containers, True), (spec.containers, False)):
+        for sidecar in (each for each in containers if each.target is not None):
+            env = {variable.name: variable.value for variable in sidecar.env}
+            named_stores = _STORE.findall(env.get("SAFE_NODES", ""))
+            if not store or not named_stores or store in named_stores:
+                yield "init" if are_inits and not sidecar.is_native_sidecar else "run", env
+
+
+def environments(pod: AnyPod, store: str) -> list[dict[str, str]]:
+    """Return the variables of each of the pod's sidecars."""
+    return [env for _, env in _sidecars(pod, store)]
+
+
+def requests(pod: AnyPod, store: str) -> list[Request]:
+    """Return what each of the pod's sidecars asks for."""
+    return [
+        Request(mode, frozenset(env.get("SAFE_SECRETS", "").replace(",", " ").split()), _excluded(env))
+        for mode, env in _sidecars(pod, store)
+    ]
+
+
+def replacement_of(env: Mapping[str, str]) -> Replacement | None:
+    """Return what a sidecar replaces, or None if that is nothing or invalid."""
+    with contextlib.suppress(KeyError, ValueError):
+        return replacement.parse(env[replacement.VARIABLE])
+    return None
+
+
+def _excluded(env: Mapping[str, str]) -> frozenset[str]:
+    if (replaced := replacement_of(env)) is None:
+        return frozenset()
+    return frozenset(replaced.excluded(name for rule in rules_of(env) for name in rule.secrets))
+
+
+def rules_of(env: Mapping[str, str]) -> Iterator[render_rules.RenderRule]:
+    """Yield the rules of a sidecar's rendered files and variables. With invalid ones, it does not start."""
+    with contextlib.suppress(ValueError):
+        yield from render_rules.parse(env.get("SAFE_RENDER", ""))
+        yield from render_rules.parse_env(env.get("SAFE_ENV", "")).values()
+
+
+def named_by_moved_pod(pod: AnyPod, store: str) -> frozenset[str] | None:
+    """Return the secrets that a pod names, if it replaces Secrets and also gets all other granted ones; else None.
+
+    The set also has other words from templates, so use it only for membership tests.
+    """
+    env = next((env for _, env in _sidecars(pod, store) if not env.get("SAFE_SECRETS")), {})
+    if (replaced := replacement_of(env)) is None:
+        return None
+    named = {*replaced.private, *replaced.referenced()}
+    for rule in rules_of(env):
+        named.update(rule.secrets or _WORD.findall(rule.template))
+    return names.qualified(named, decode(pod).metadata.namespace)
+
+
+def variables(pod: AnyPod, store: str) -> frozenset[str]:
+    """Return the secrets that the pod reads as environment variables, or from a replaced Secret only at startup.
+
+    The set also has other words from SAFE_ENV, so use it only for membership tests.
+    """
+    pod = decode(pod)
+    words: set[str] = set()
+    is_restarted = restarts(pod, store)
+    for _, env in _sidecars(pod, store):
+        words.update(_WORD.findall(env.get("SAFE_ENV", "")))
+        if replaced := replacement_of(env):
+            words |= replaced.referenced() if is_restarted else replaced.pinned()
+    return frozenset(word if "/" in word else f"{pod.metadata.namespace}/{word}" for word in words)
+
+
+def verifies(pod: AnyPod, store: str) -> bool:
+    """Return whether a long-running sidecar checks the health of the pod's application."""
+    return any(
+        mode == "run" and _first_word(env.get("SAFE_VERIFY", "")) != "none" for mode, env in _sidecars(pod, store)
+    )
+
+
+def holds(pod: AnyPod, store: str) -> bool:
+    """Return whether the pod has `hold=yes`. Only its sidecar's report shows whether the image supports that."""
+    return any(mode == "run" and env.get("SAFE_HOLD") == "true" for mode, env in _sidecars(pod, store))
+
+
+def template_holds(template: Mapping[str, Any], store: str) -> bool:
+    """Return whether the pods of a template would have `hold=yes`, in their own sidecar or an injected one."""
+    pod = decode(template)
+    return holds(pod, store) or short_verify.asks_for_hold(pod)
+
+
+def notify_kind(pod: AnyPod, store: str) -> str:
+    """Return how a long-running sidecar notifies the pod's application: none, signal, http or restart."""
+    kinds = (_first_word(env.get("SAFE_NOTIFY", "")) for mode, env in _sidecars(pod, store) if mode == "run")
+    return next((kind for kind in kinds if kind != "none"), "none")
+
+
+def rereads(pod: AnyPod, store: str) -> bool:
+    """Return whether an explicit `notify: none` declares that the pod's application rereads its files."""
+    return any(env.get("SAFE_NOTIFY", "").strip() == "none" for _, env in _sidecars(pod, store))
+
+
+def _first_word(rule: str) -> str:
+    return next(iter(rule.split()), "none")
+
+
+def restarts(pod: AnyPod, store: str) -> bool:
+    """Return whether a long-running sidecar has `notify: restart`."""
+    rules = (env.get("SAFE_NOTIFY", "") for mode, env in _sidecars(pod, store) if mode == "run")
+    return any(rule.split()[:1] == ["restart"] for rule in rules)
+
+
+def has_probe(pod: AnyPod) -> bool:
+    """Return whether a container of the application that mounts the secrets has a readiness or startup probe."""
+    return bool(_probes(pod))
+
+
+def probes_only_port(pod: AnyPod) -> bool:
+    """Return whether the pod has such probes, and all of them only open a TCP connection."""
+    probes = _probes(pod)
+    return bool(probes) and all(probe.tcp_socket is not None for probe in probes)
+
+
+def _probes(pod: AnyPod) -> list[Probe]:
+    containers = decode(pod).spec.all_containers
+    volumes = {volume for container in containers for volume in _target_volumes(container)}
+    applications = [each for each in containers if not each.is_ours and each.name not in short_verify.MESH_PROXIES]
+    readers = [each for each in applications if any(mount.name in volumes for mount in each.volume_mounts)]
+    return [probe for each in readers or applications for probe in (each.readiness_probe, each.startup_probe) if probe]
+
+
+def _target_volumes(container: Container) -> list[str]:
+    if not (target := PurePosixPath(container.target or "").parts):
+        return []
+    mounts = ((each.name, PurePosixPath(each.mount_path).parts) for each in container.volume_mounts)
+    return [name for name, path in mounts if target[: len(path)] == path]
+
+
+def is_injected_init(container: Mapping[str, Any]) -> bool:
+    """Return `Container.is_injected_init` for the webhook."""
+    return convert(container, Container).is_injected_init
+
+
+def template_requests(template: Mapping[str, Any], namespace: str, store: str, secret: str) -> bool:
+    """Return whether the pods of a template would request a secret, with their own sidecar or an injected one."""
+    pod = decode(template)
+    if sidecars := requests(pod, store):
+        return bool(mode_for(sidecars, secret))
+    annotations = pod.metadata.annotations
+    if (pod.metadata.labels | annotations).get("raftsafe.io/inject") != "true":
+        return False
+    spellings = {secret, secret.removeprefix(f"{namespace}/")}
+    is_named = not spellings.isdisjoint(_annotation_words(annotations))
+    if not is_named and spellings.intersection(_WORD.findall(annotations.get(_REPLACE, ""))):
+        return bool(spellings.intersection(_referenced_secrets(template.get("spec"))))
+    return is_named or "raftsafe.io/secrets" not in annotations
+
+
+def _annotation_words(annotations: Mapping[str, str]) -> Iterator[str]:
+    """Yield the words of a pod's annotations that may request a secret."""
+    for key, text in annotations.items():
+        if key == "raftsafe.io/secrets":
+            yield from text.replace(",", " ").split()
+        elif key in ("raftsafe.io/env", "raftsafe.io/render"):
+            yield from _WORD.findall(text)
+        elif key.startswith("vault.hashicorp.com/agent-inject-secret-"):
+            *path, name = text.strip().strip("/").split("/")
+            yield from (name, "/".join([*path[-1:], name]))
+
+
+def _referenced_secrets(part: Any) -> Iterator[str]:
+    """Yield the Kubernetes Secrets that the variables and volumes in a part of a pod's spec refer to."""
+    if isinstance(part, list):
+        for item in part:
+            yield from _referenced_secrets(item)
+    elif isinstance(part, dict):
+        for key, value in part.items():
+            if key in ("secret", "secretRef", "secretKeyRef") and isinstance(value, dict):
+                yield value.get("secretName") or value.get("name") or ""
+            else:
+                yield from _referenced_secrets(value)
+
+
+def mode_for(sidecars: Iterable[Request | tuple[str, frozenset[str]]], secret: str) -> str:
+    """Return the mode in which a pod with these `requests` gets a secret: "run", "init", or "" if it does not."""
+    asked = (each if isinstance(each, Request) else Request(*each) for each in sidecars)
+    modes = {mode for mode, named, excluded in asked if (secret in named if named else secret not in excluded)}
+    return "run" if "run" in modes else "init" if modes else ""
+
+
+# Released names, which raftsafe itself no longer uses.
+
+
+def owner(pod: Mapping[str, Any]) -> str:
+    """Return Kind/name of the pod's controller, or "". A kind of an extension is followed by its API group."""
+    controller = decode(pod).metadata.controller
+    return controller.kind_and_name if controller else ""
+
+
+def is_ours(container: Mapping[str, Any]) -> bool:
+    """Return whether a container is a sidecar or waits for one, and so is no part of the application."""
+    return convert(container, Container).is_ours

@@ -1,0 +1,19 @@
+"""The admin API: the HTTPS server, authentication and authorization, limits, and a handler for each route.
+
+server.py     listens; middleware.py applies limits.py, auth.py and audit.py to every request
+handlers.py   connects each route to its handler; decoding.py validates, and problems.py reports errors
+admin_api.py  has what all handlers share; interfaces.py declares what they need from the node
+secrets.py    writes one secret; apply.py writes many, and rotate.py rotates one
+              batch_rights.py checks the permissions for the secrets of an apply
+              always_canary.py adds the canary that a secret requires
+values.py     decrypts stored values; secret_reads.py and views.py serve only metadata
+              authorship.py and version_changes.py tell who wrote each version, and what it changed
+workloads.py  explains grants and rollouts; privacy.py hides the pods of other namespaces
+cluster.py    serves status, size and keys; quotas.py, metrics.py and recovery.py serve what they name
+backup.py     streams backups; restore.py restores one
+pacing.py     shares the node among namespaces, with window.py
+
+A *result* is the dictionary that the store returns for a command: it has "ok", and on failure "code", "message" and
+"hint". A *rehearsal* is the store's dry run of commands. A caller's *team* is the namespace of its service account, or
+the user alone. In a restore, `saved` is a secret in the backup, and `existing` is the one of that name in the store.
+"""

@@ -1,0 +1,429 @@
+"""Handles the routes that write, delete, roll back or grant one secret. None of them returns a value.
+
+Checks that depend on stored data are made by the store, in log order.
+
+`store.answered(rid)` is the result of an earlier attempt of the same request, or None if the store has seen none.
+
+A deleted secret counts as version 0 for `if_version`. A put or an apply brings it back with the next version number. It
+can also be undeleted, purged or lose grants, and any other change gets 410. A put rejects an expiry time in the past,
+which a patch and an apply accept.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
+
+from raftsafe.model import patterns
+from raftsafe.model.api import requests, routes, way_back
+from raftsafe.model.api.answers_changes import Granted, Written
+from raftsafe.model.api.queries import DeleteQuery
+from raftsafe.model.api.requests import Nothing
+from raftsafe.model.attributes import NONE, ONLY_APPLIER_KEPT, WINDOW_KEPT, Attributes
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.model.levels import Level
+from raftsafe.node.api import always_canary, auth, blank_fields, content_checks, context, repeats, secret_reads, values
+from raftsafe.node.api.admin_api import AdminApi, Call
+from raftsafe.node.certificates import checks
+from raftsafe.node.store import commands, effects
+from raftsafe.node.store.commands import Origin
+from raftsafe.node.store.records import Record, Version
+from raftsafe.node.store.rotation import Rotation
+from raftsafe.node.store.rotation_transitions import attributes_after_rollback
+from raftsafe.node.store.rules import Action
+from raftsafe.node.writes.editor import Edited
+from raftsafe.node.writes.generated import fields as generated
+from raftsafe.sidecar.wire import sentences
+
+
+async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
+    """Create a secret, or replace all its fields with a new version. The value is encrypted before it is proposed."""
+    store = api.services.store
+    origin = api.origin(call)
+    await _require_update_unless_new(api, call.name, call.body.if_version, origin["rid"])
+    # A plain put does not wait for the local copy. If that has missed `always_canary`, the store refuses the put.
+    if call.body.always_canary or always_canary.is_required(store.get(call.name)):
+        await api.wait_until_current()
+    record = store.get(call.name)
+    gets_canary = always_canary.lacks_canary(record, call.body)
+    call.body = always_canary.as_required(record, call.body)
+    answer = await _put(api, call, origin)
+    if gets_canary and answer.version > 1:  # the retry of a put that created the secret finds a record too
+        return always_canary.with_warning(answer)
+    return answer
+
+
+async def _put(api: AdminApi, call: Call[requests.Put, Nothing], origin: Origin) -> Written:
+    """Continue `put`, once the request says whether it has a canary."""
+    name = call.name
+    body = call.body
+    if body.grants is not None:
+        await auth.require(api.services, routes.UPDATE_GRANT, name)
+        context.current().grants[name] = {"set": body.grants}
+    await values.require_right_for_applier(api, name, body)
+    api.check_pause(body.pause)
+    _reject_if_expired(api, body, origin)
+    # A blank field must not replace a value. That cannot happen in a put that only creates, or in a retry.
+    if body.blank_fields and body.if_version != 0 and api.services.store.answered(origin["rid"]) is None:
+        await api.wait_until_current()
+        blank_fields.check(api.services.store.get(name), body, functools.partial(values.decrypt_version, api, name))
+    if body.canary:  # a comparison with an outdated version must not undo it
+        await api.wait_until_current()
+    attributes = _attributes_to_write(body)
+    is_retry = api.services.store.answered(origin["rid"]) is not None
+    findings = await values.check_write(api, name, body.fields, attributes, commands.time_ms(origin))
+    findings += values.check_passwords(api, name, body.fields)
+    if (body.overlap and body.applier) or ((body.overlap or body.canary) and await _has_applier(api, name)):
+        return content_checks.with_warnings(await _put_with_overlap(api, call, findings), findings)
+    command = api.sealed_put(
+        origin,
+        name,
+        _fields_with_generated(api, name, body) if body.generate else body.fields,
+        grants=body.grants,
+        if_version=body.if_version,
+        attributes=attributes,
+        canary=body.canary,
+    )
+    if body.pause or body.no_canary:
+        command = replace(command, pause=body.pause, no_canary=body.no_canary)
+    command = content_checks.mark_defects(command, findings, body.fields)
+    requests.check_grants(body.grants)
+    del body  # see `_commit_put`
+    answer = await _commit_put(api, call, command)
+    if is_retry:  # the fields were compared with those that the first attempt stored
+        findings = await values.check_stored(api, name, answer.version, attributes)
+    return content_checks.with_warnings(answer, findings)
+
+
+async def _commit_put(api: AdminApi, call: Call[requests.Put, Nothing], command: commands.Put) -> Written:
+    """Commit a put that does not depend on what is stored, unless its canary repeats a stored value."""
+    guard = values.RepeatGuard(api, command.name)
+    if guard.needs_edit(command):
+        answer = await api.edit(call, lambda origin: guard.adjust(replace(command, **origin)), command.if_version)
+        return guard.report(answer)
+    # Drop the plaintext, so that it does not stay in memory while the cluster commits.
+    call.forget_body()
+    command = guard.keeping_way_back(command)
+    if command.canary and api.services.store.level < Level.MARKS:
+        return await _commit_legacy_canary(api, command)
+    return await api.commit(command)
+
+
+def _attributes_to_write(body: requests.Put) -> Attributes:
+    """Return the attributes that a put writes.
+
+    Those that it omits are cleared, except the applier, `always_canary`, and with `keep_window` the validity window.
+    """
+    if body.keep_window:
+        return body.over(WINDOW_KEPT)
+    return body.over(ONLY_APPLIER_KEPT) if body.given() else NONE
+
+
+async def _has_applier(api: AdminApi, name: str) -> bool:
+    await api.wait_until_current()
+    record = api.services.store.get(name)
+    return record is not None and bool(record.attributes.applier)
+
+
+async def _put_with_overlap(
+    api: AdminApi, call: Call[requests.Put, Nothing], findings: list[checks.Finding]
+) -> Written:
+    """Put a secret that has or gets an applier, without invalidating the values that applications still use.
+
+    A plain put would drop those values. This one goes through the editor (node/writes/editor.py), which decrypts the
+    stored version and keeps them in the `.previous` and `.next` fields, so that the applier goes on accepting them.
+    """
+    name = call.name
+    body = call.body
+    requests.check_grants(body.grants)
+    new_contents = Edited(
+        fields=_fields_with_generated(api, name, body) if body.generate else body.fields,
+        change=_attributes_to_write(body),
+        rotation=None,
+    )
+
+    def replace_contents(_stored: Record | None) -> Edited:
+        """Return the put's contents whatever is stored, because a put replaces all fields."""
+        return new_contents
+
+    def build_command(origin: Origin) -> commands.Command | None:
+        """Build the put from the secret as it is stored now. `api.edit` calls this again after a conflict."""
+        record = api.services.store.get(name)
+        # `always_canary` may have been set since this request began.
+        has_canary = body.canary or always_canary.lacks_canary(record, body)
+        action = Action.PUT_CANARY if has_canary else Action.PUT
+        editor = api.editor(origin, name, body.grants, body.pause)
+        command = editor.command(record, action, replace_contents, body.if_version)
+        marked = content_checks.mark_defects(command, findings, body.fields)
+        return guard.adjust(always_canary.with_no_canary(marked, body))
+
+    guard = values.RepeatGuard(api, name)
+    return guard.report(await api.edit(call, build_command, body.if_version))
+
+
+def _fields_with_generated(api: AdminApi, name: str, body: requests.Put) -> dict[str, bytes]:
+    """Return the put's fields together with new values for its generated fields, and charge for generating them."""
+    # The audit line lists only the supplied fields as set, because the caller never sees the generated values.
+    context.current().changes[name] = {"fields_set": sorted(body.fields)}
+    api.limits.charge(values.GENERATE_COST * len(body.patterns))
+    # No earlier version is passed, so every generated field gets its new value.
+    return generated.after_write(body.fields, body, patterns.make_all(body.patterns), 0, None, {}).fields
+
+
+async def _commit_legacy_canary(api: AdminApi, command: commands.Put) -> Written:
+    """Commit a canary put on a store below level 5, and set `untried` in the response if the secret is new.
+
+    A new secret skips its canary and goes to all pods. Stores of those levels do not report that themselves.
+    """
+    await api.wait_until_current()
+    before = api.services.store.get(command.name)
+    answer = await api.commit(command)
+    return replace(answer, untried=True) if before is None or before.deleted else answer
+
+
+async def _require_update_unless_new(api: AdminApi, name: str, if_version: int | None, rid: bytes) -> None:
+    """Require the update permission for a put, unless the put can only create the secret (`if_version` 0).
+
+    A deleted secret counts as existing, because a put would restore it to the workloads that it was granted to. Raises
+    Rejected (forbidden or conflict), or Retry.
+    """
+    try:
+        await auth.require(api.services, routes.UPDATE, name)
+    except Rejected as error:
+        forbidden = error
+    else:
+        return
+    if if_version == 0:
+        await api.wait_until_current()
+        store = api.services.store
+        record = store.get(name)
+        if record is None or (not record.deleted and store.answered(rid) is not None):
+            # The secret is new, or an earlier attempt of this request has created it.
+            return
+        if not record.deleted:
+            # Reject it here, not in the store: by then the secret may be deleted, and this put would restore it.
+            message = f"{name} exists already with version {record.version}"
+            raise Rejected(message, code="conflict", hint=sentences.DECIDE_ANEW)
+    forbidden.hint += "; with if_version 0, the create permission alone is enough for a new secret"
+    raise forbidden
+
+
+def _reject_if_expired(api: AdminApi, attributes: Attributes, origin: Origin) -> None:
+    """Raise Rejected if the expiry time has passed, so that no pod would get the value.
+
+    A retry of a request that was applied is exempt, and gets the original response.
+    """
+    if attributes.has_expired(commands.time_ms(origin)) and api.services.store.answered(origin["rid"]) is None:
+        raise Rejected(
+            "its expiry time (expires_ms) is in the past, so no pod would receive it",
+            hint="specify a future time; to remove a secret from pods, delete or revoke it",
+        )
+
+
+async def delete(api: AdminApi, call: Call[Nothing, DeleteQuery]) -> Written:
+    """Delete a secret, so that it can still be undeleted."""
+    return await _withdraw(api, commands.Delete(**api.origin(call), name=call.name, if_version=call.query.if_version))
+
+
+async def _withdraw(api: AdminApi, command: commands.Delete | commands.Purge) -> Written:
+    """Commit the command, and name the applier whose values it leaves valid."""
+    applier = _applier_of(api.services.store.get(command.name))
+    return replace(await api.commit(command), applier=applier)
+
+
+def _applier_of(record: Record | None) -> str | UnsetType:
+    return UNSET if record is None else record.attributes.applier or UNSET
+
+
+async def undelete(api: AdminApi, call: Call[Nothing, Nothing]) -> Written:
+    return await api.commit(commands.Undelete(**api.origin(call), name=call.name))
+
+
+async def purge(api: AdminApi, call: Call[Nothing, DeleteQuery]) -> Written:
+    """Remove a secret and its history permanently."""
+    return await _withdraw(api, commands.Purge(**api.origin(call), name=call.name, if_version=call.query.if_version))
+
+
+async def rollback(api: AdminApi, call: Call[requests.Rollback, Nothing]) -> Written:
+    """Write an earlier version's fields as a new version: by default, those of the previous one.
+
+    The response names any retired generated values that become valid again.
+    """
+    name = call.name
+    origin = api.origin(call)
+    if call.body.with_grants:
+        await auth.require(api.services, routes.UPDATE_GRANT, name)
+    await api.wait_until_current()
+    body = _resolve_rollback(api, name, call.body)
+    if body.with_grants and (old := api.get_record(name).find(body.to)) is not None and old.access is not None:
+        ctx = context.current()
+        ctx.grants[name] = {"set": old.access.grants}
+        ctx.changes[name] = old.access.attributes.shown()
+    before = api.services.store.get(name)
+    if before is not None and (target := _target_with_overlap(before, body)):
+        # The applier must go on accepting the values in use, so this node builds the new version instead of the store.
+        answer = await api.edit(call, functools.partial(_build_rollback_with_overlap, api, name, body), body.if_version)
+        restored = replace(before, attributes=target.attributes, rotation=Rotation(commands.time_ms(origin)))
+        answer = replace(answer, **effects.restored_settings(before.settled(), restored))
+    elif _would_only_cost_history(api, before, command := _build_rollback(api, name, body, origin)):
+        answer = await api.edit(call, lambda _: None, body.if_version)
+    else:
+        answer = await api.commit(command)
+    await api.wait_until_applied(answer.index)
+    record = api.services.store.get(name)
+    return _with_brought_back(answer, values.revived_fields(api, record, answer.version, before) if record else ())
+
+
+class _Rollback(NamedTuple):
+    """A request for a rollback, once its version is known."""
+
+    to: int
+    if_version: int | None
+    with_grants: bool
+
+
+def _resolve_rollback(api: AdminApi, name: str, body: requests.Rollback) -> _Rollback:
+    """Choose the version if the request names none, and guard against a write that comes first. Raises Rejected."""
+    if body.to is not None:
+        return _Rollback(body.to, body.if_version, body.with_grants)
+    record = api.get_record(name, include_deleted=True)
+    chosen = way_back.default_version(secret_reads.history_of(api, record), with_grants=body.with_grants)
+    return _Rollback(chosen.version, body.if_version or record.version, body.with_grants)
+
+
+def _with_brought_back(answer: Written, fields: Iterable[str]) -> Written:
+    """Add the passwords that a command has brought back to its response and its audit line."""
+    if not (brought_back := tuple(sorted(fields))):
+        return answer
+    context.current().changes.setdefault(answer.name, {})["brought_back"] = brought_back
+    return replace(answer, brought_back=brought_back)
+
+
+def _build_rollback(api: AdminApi, name: str, body: _Rollback, origin: Origin) -> commands.Rollback:
+    """Build a rollback that keeps its target in the history.
+
+    If the target has the settled value and a different one is left, the last different value is kept instead.
+    """
+    record = api.services.store.get(name)
+    is_same = values.comparer(api, name)
+    keeps = body.to
+    if record is not None and (target := record.find(body.to)) and is_same(target, record.settled()):
+        keeps = repeats.way_back(record, is_same) or body.to
+    return commands.Rollback(
+        **origin, name=name, to=body.to, if_version=body.if_version, with_grants=body.with_grants, keeps=keeps
+    )
+
+
+def _would_only_cost_history(api: AdminApi, record: Record | None, command: commands.Rollback) -> bool:
+    """Return whether a rollback changes nothing for pods, while its version would push others out of a full quota.
+
+    The store removes the oldest first, and so the last different value, which the user may need next.
+    """
+    is_repeat = command.keeps not in (0, command.to) and not command.with_grants
+    if not is_repeat or record is None or record.differs_by_pod or record.rotation is not None:
+        return False
+    return bool(api.predict(api.services.store.rehearsal(), command).get("pruned"))
+
+
+class _Target(NamedTuple):
+    """What a rollback brings back."""
+
+    version: Version
+    attributes: Attributes
+    grants: tuple[str, ...] | None = None
+
+
+def _target_with_overlap(record: Record, body: _Rollback) -> _Target | None:
+    """Return what a rollback brings back, if it is possible and leaves the secret with an applier and overlap."""
+    old = record.find(body.to)
+    if old is None or record.deleted:
+        return None
+    if not body.with_grants:
+        target = _Target(old, attributes_after_rollback(record, old))
+    elif old.access is not None:
+        target = _Target(old, old.access.attributes, old.access.grants)
+    else:
+        return None
+    return target if target.attributes.applier and target.attributes.overlap else None
+
+
+def _build_rollback_with_overlap(api: AdminApi, name: str, body: _Rollback, origin: Origin) -> commands.Command:
+    """Build a rollback after which the applier still accepts the values that applications use."""
+    record = api.get_record(name, include_deleted=True)
+    if (target := _target_with_overlap(record, body)) is None:
+        return _build_rollback(api, name, body, origin)
+    old, attributes, restored_grants = target
+    context.current().changes.setdefault(name, {})["to"] = body.to
+    edited = Edited(values.decrypt_version(api, name, old), attributes, Rotation(commands.time_ms(origin)))
+    editor = api.editor(origin, name, restored_grants)
+    return editor.command(record, Action.ROLLBACK, lambda _: edited, body.if_version)
+
+
+async def undo(api: AdminApi, call: Call[requests.Undo, Nothing]) -> Written:
+    """End a canary, and go back to the version before it."""
+    origin = api.origin(call)
+    why = call.body.why or f"{sentences.UNDONE_BY}{origin['actor']}"
+    name = call.name
+    has_applier = await _has_applier(api, call.name)
+    before = api.services.store.get(name)
+    if_version = call.body.if_version
+
+    def build_undo(attempt: Origin) -> commands.Undo:
+        command = api.editor(attempt, name).undo(api.get_record(name), why)
+        return replace(command, if_version=if_version or command.if_version)
+
+    if has_applier:
+        answer = await api.edit(call, build_undo, if_version)
+    else:
+        answer = await api.commit(commands.Undo(**origin, name=name, why=why, if_version=if_version))
+    return _with_brought_back(answer, values.logins_of(api, before).brought_back_by_undo() if before else ())
+
+
+async def grants(api: AdminApi, call: Call[requests.Grants, Nothing]) -> Granted:
+    """Add and remove grants, and return the resulting list.
+
+    Additions are committed first, so that swapping one workload for another never leaves the secret with neither. The
+    response does not list what was revoked, because a retried request could not know that.
+    """
+    name = call.name
+    body = call.body
+    add_origin = api.origin(call, "add")
+    remove_origin = api.origin(call, "remove")
+    context.current().grants[name] = {"added": body.add, "removed": body.remove}
+    changes: list[commands.Command] = []
+    if body.add:
+        changes.append(commands.Grant(**add_origin, name=name, grants=body.add))
+    if body.remove:
+        changes.append(commands.Revoke(**remove_origin, name=name, grants=body.remove))
+    requests.check_grants(body.add)
+    requests.check_grants(body.remove)
+    for command in changes:
+        try:
+            written = await api.commit(command)
+        except Retry as error:
+            # If the additions are already committed, the error must not say that nothing was changed.
+            raise (error if command is changes[0] else error.unsure()) from None
+    await api.wait_until_applied(written.index)
+    record = api.services.store.get(name)
+    granted = () if record is None else record.grants
+    return Granted(
+        name=name,
+        version=written.version,
+        index=written.index,
+        in_progress=written.in_progress,
+        grants=granted,
+        applier=_applier_of(record) if body.remove else UNSET,
+    )
+
+
+# Released names, which raftsafe itself no longer uses.
+get = secret_reads.get
+history = secret_reads.history
+list_page = secret_reads.list_page
+COUNT_DELIVERED_COST: Final = secret_reads.COUNT_DELIVERED_COST
+COMPARED_BYTES_PER_UNIT: Final = secret_reads.COMPARED_BYTES_PER_UNIT
+SCANNED_SECRETS_PER_UNIT: Final = secret_reads.SCANNED_SECRETS_PER_UNIT

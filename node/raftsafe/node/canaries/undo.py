@@ -1,0 +1,35 @@
+"""The decision to undo a version, with the pod that has caused it. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from raftsafe.node.canaries.report import CanaryReport
+
+
+@dataclass(frozen=True)
+class Undo:
+    """The decision to return all pods to the previous version. Its released form is progress.Rollback."""
+
+    why: str
+    """The reason, for users. It must begin with the pod or workload that it names: the store keeps only this text,
+    and hides it from other teams by that name (`blamed_namespace` in model/api/answers.py)."""
+    pod: str = ""
+    """The pod that has failed, as namespace/name, or "" if no single pod has."""
+
+    @classmethod
+    def from_report(cls, report: CanaryReport) -> Undo:
+        """Return the undo for a report that has a `failure_message`."""
+        for failure in report.failures:
+            if failure.message == report.failure_message:
+                return cls(failure.message, failure.pod)
+        return cls.from_released_text(report.failure_message)
+
+    @classmethod
+    def from_released_text(cls, why: str) -> Undo:
+        """Decode the two released forms that have no field for the pod, and begin with its name instead.
+
+        They are the report of a node before 0.4.0, and the Rollback that a program passes to `Trial.with_suspects`.
+        """
+        first_word = why.partition(" ")[0]
+        return cls(why, pod=first_word.rstrip(":,"))

@@ -1,0 +1,325 @@
+"""Decides which workload may have which secret, when, and in which version. node/api/auth.py authorizes users. Pure.
+
+A workload is a namespace and a service account. A grant is `namespace/serviceaccount`, where a part that is exactly `*`
+matches anything. There are no prefixes and no globs, and a malformed grant matches nobody. Without a grant nobody gets
+a secret, not even in the secret's own namespace.
+
+An allowed secret can still be withheld, for example for lack of space (offers.py, volume_planner.py), but no other
+module can allow one.
+
+A canary admits pods in waves. It can also admit a new pod or a service account, to try the version at startup.
+
+Only the history shows which withdrawals a pod has missed, and it records no revocation or expiry. So a pod that
+reconnects after a new grant or a renewal keeps its version until it has written the current one. A pod that cannot get
+or write the current version loses the whole secret if a removed field was added again, or if its own version never
+passed a canary and the settled one before it was deleted or has left the history.
+
+A pod that cannot take a new version, as with a full volume, still loses a field that the version removes. It loses the
+whole secret if it cannot keep the other fields alone, or if its version is no longer in the history.
+
+A workload without a grant learns only whether the secret exists.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Collection, Container, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Final, NoReturn, final
+
+from msgspec.structs import replace
+
+from raftsafe.model.attributes import NEXT_SUFFIX, NONE, PREVIOUS_SUFFIX
+from raftsafe.node.store import records
+from raftsafe.node.store.canary import admission_index
+from raftsafe.node.store.records import Record, Version
+from raftsafe.sidecar.wire import names, reasons
+
+
+class _Decision:
+    """An access decision. It has no truth value, so `if decision:` raises instead of treating a denial as a yes."""
+
+    __slots__ = ()
+
+    def __bool__(self) -> NoReturn:
+        raise TypeError("an access decision has no truth value; use isinstance(decision, Allowed)")
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Allowed(_Decision):
+    """The workload may have the secret. Test for this class, so that any other value counts as a denial."""
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Denied(_Decision):
+    """The workload may not have the secret."""
+
+    code: str
+    """The reason, from raftsafe.sidecar.wire.reasons."""
+
+
+Access = Allowed | Denied
+
+# A decision is made for every pod and every change, so each possible one is allocated only once.
+ALLOWED: Final = Allowed()
+NOT_FOUND: Final = Denied(reasons.NOT_FOUND)
+NOT_GRANTED: Final = Denied(reasons.NOT_GRANTED)
+DELETED: Final = Denied(reasons.DELETED)
+NOT_YET_VALID: Final = Denied(reasons.NOT_YET_VALID)
+EXPIRED: Final = Denied(reasons.EXPIRED)
+_NOT_RELEASED: Final = Denied(reasons.APPLIER)
+
+
+def check_access(
+    record: Record | None, namespace: str, serviceaccount: str, wall_ms: int, grants: Container[str] | None = None
+) -> Access:
+    """Decide whether a workload may have a secret at `wall_ms` (milliseconds since the epoch).
+
+    The grant is checked first, so that a workload without one learns only that the secret exists. A caller that has
+    the record's grants in a container that is faster to search can pass it as `grants`.
+    """
+    if record is None:
+        return NOT_FOUND
+    if not is_granted(record.grants if grants is None else grants, namespace, serviceaccount):
+        return NOT_GRANTED
+    return _check_validity(record, wall_ms)
+
+
+def _check_validity(record: Record, wall_ms: int) -> Access:
+    """Deny a secret that is deleted or outside its window, which includes `not_before` and excludes `expires`."""
+    if record.deleted:
+        return DELETED
+    if record.attributes is NONE:  # nearly every secret, and this runs for each write
+        return ALLOWED
+    if record.attributes.starts_after(wall_ms):
+        return NOT_YET_VALID
+    if record.attributes.has_expired(wall_ms):
+        return EXPIRED
+    return ALLOWED
+
+
+def check_release(due: Record) -> Access:
+    """Deny version 0, which is due until the applier has confirmed a first version. Call `check_access` first."""
+    return ALLOWED if due.version else _NOT_RELEASED
+
+
+def is_allowed(record: Record | None, namespace: str, serviceaccount: str, wall_ms: int) -> bool:
+    """Return whether a workload may have a secret, for callers that do not need the reason for a denial."""
+    return isinstance(check_access(record, namespace, serviceaccount, wall_ms), Allowed)
+
+
+def is_valid(record: Record, wall_ms: int) -> bool:
+    """Return whether a secret is not deleted and within its validity window. Grants are not checked."""
+    return isinstance(_check_validity(record, wall_ms), Allowed)
+
+
+def withdraws_kept_value(record: Record, namespace: str, serviceaccount: str, wall_ms: int) -> bool:
+    """Return whether a workload must give up a value that its pods still have from a store that was lost.
+
+    It must whenever this store would not give it the secret, with one exception. If the secret was recreated without
+    naming grants, and nobody has revoked it from this workload, a restore from a backup will bring the grant back. Then
+    only a deletion or the validity window withdraws the value.
+    """
+    if not record.version:  # the pod does not wait for a later value without a file
+        record = replace(record, attributes=replace(record.attributes, not_before_ms=None))
+    awaits_restore = record.open_grants and not is_granted(record.revoked, namespace, serviceaccount)
+    if awaits_restore:
+        return not is_valid(record, wall_ms)
+    return not is_allowed(record, namespace, serviceaccount, wall_ms)
+
+
+def missed_withdrawal(newest: Record, due: Record, passed: Sequence[Version]) -> Denied | None:
+    """Return why a pod must not keep its older version, or None if it may until it has written the version `due`.
+
+    `passed` is the history from the pod's version on. If that version has left the history, it is empty: nothing then
+    proves that the version was not purged or deleted.
+    """
+    if any(old.mark == records.DELETED for old in passed):
+        return DELETED
+    if not passed or not due.version or _may_be_deleted_on_trial(newest, passed[0]):
+        return NOT_FOUND
+    # The sidecar sees for itself which fields `due` lacks, but not that one was removed and has been added again.
+    has_returned = len(passed) > 1 and not removed_fields(newest, passed).isdisjoint(dict(due.fields))
+    return NOT_FOUND if has_returned else None
+
+
+def was_never_withdrawn(newest: Record, passed: Sequence[Version]) -> bool:
+    """Return whether the history proves that a pod with a lost store's value has missed no withdrawal in this store.
+
+    That value is older than every version here, so `passed` is the history from version 1 on. After a purge it is
+    empty, because the numbers continue. The pod's fields are unknown, so the removal of any field counts.
+    """
+    if any(old.mark == records.DELETED for old in passed):
+        return False
+    if not passed:
+        return newest.version == 1
+    settled = [old for old in passed if old.mark not in (records.UNDONE, records.SUPERSEDED)]
+    return not any(removed_fields(newest, settled[start:]) for start in range(len(settled)))
+
+
+def _may_be_deleted_on_trial(newest: Record, in_pod: Version) -> bool:
+    """Return whether a deletion may have ended the trial of `in_pod`. That marks only the settled version."""
+    unsettled = (records.UNDONE, records.SUPERSEDED)
+    if in_pod.mark not in unsettled:
+        return False
+    earlier = [old for old in newest.history if old.version < in_pod.version and old.mark not in unsettled]
+    if earlier:
+        return earlier[-1].mark == records.DELETED
+    is_complete = bool(newest.history) and newest.history[0].created_ms == newest.created_ms
+    return not is_complete
+
+
+def removed_fields(newest: Record, passed: Sequence[Version]) -> set[str]:
+    """Return the fields of a pod's version that a released version has removed. `passed` begins with the pod's.
+
+    The fields of an overlap do not count, because their values move to other fields.
+    """
+    versions = [*passed, newest.content()]
+    in_pod, *later_versions = versions
+    fields = {field for field, _ in in_pod.fields if not field.endswith((NEXT_SUFFIX, PREVIOUS_SUFFIX))}
+    released = newest.released().version
+    removed: set[str] = set()
+    for later in later_versions:
+        if later.version <= released and later.mark not in (records.UNDONE, records.SUPERSEDED):
+            removed |= fields.difference(dict(later.fields))
+    return removed
+
+
+def version_for(
+    record: Record, namespace: str, serviceaccount: str, pod: str, pinned: bool, wall_ms: int, on_trial: bool = False
+) -> Record:
+    """Return the version of a secret that is meant for this pod. This does not check access.
+
+    Version 0 means that the pod waits until the applier has confirmed a first version. Pass the result of
+    `starts_on_trial` as `on_trial`.
+    """
+    if is_applier(record, namespace, serviceaccount):
+        return record.for_applier(wall_ms)
+    if record.awaits_applier:
+        return record.released()
+    return record if on_trial else canary_version(record, namespace, pod, pinned)
+
+
+def starts_on_trial(
+    record: Record, namespace: str, serviceaccount: str, held: int, *, is_new: bool, pod_uid: str = ""
+) -> bool:
+    """Return whether a pod that can try a version at startup gets the one on trial, or keeps it.
+
+    `held` is the version that the pod has, or started with before its file was removed. `is_new` means that it has no
+    files yet. Any other running pod never gets the version, because a container that restarts would read it.
+    """
+    if record.trying is None or not is_admitted(record, namespace, serviceaccount):
+        return False
+    account = f"{namespace}/{serviceaccount}"
+    is_restarting = record.trying.restarts(account) or record.trying.is_first_pod(account, pod_uid)
+    return held == record.version or (is_new and not held and is_restarting)
+
+
+def awaits_first_pod(record: Record, namespace: str, serviceaccount: str, pod: str, pod_uid: str) -> bool:
+    """Return whether the leader may be about to admit this new pod as the first of its workload."""
+    canary = record.trying
+    account = f"{namespace}/{serviceaccount}"
+    if (
+        canary is None
+        or record.deleted
+        or record.awaits_applier
+        or not is_granted(record.grants, namespace, serviceaccount)
+    ):
+        return False
+    has_vacancy = any(first.may_be_filled_by(namespace, pod) for first in canary.first_pods)
+    return has_vacancy and not (canary.restarts(account) or canary.is_first_pod(account, pod_uid))
+
+
+def is_admitted(record: Record, namespace: str, serviceaccount: str) -> bool:
+    """Return whether pods of this service account may have started with the version on trial."""
+    return record.trying is not None and record.trying.account_index(f"{namespace}/{serviceaccount}") > 0
+
+
+def earlier_trial_version(record: Record, version: int) -> Record | None:
+    """Return `version` of the secret if it was on trial earlier in the running canary, or else None.
+
+    A write during a canary can put a newer version on trial. A pod that started with the earlier one accepts no older
+    version, and must not get the newer one, so it is given this record. Its grants, validity window and deletion are
+    those that apply to the pods outside the canary.
+    """
+    if record.trying is None or record.awaits_applier or not record.trying.before < version < record.version:
+        return None
+    if (old := record.find(version)) is None:
+        return None
+    return replace(
+        record.former(),
+        version=old.version,
+        written_ms=old.created_ms,
+        fields=old.fields,
+        generation=old.generation,
+        write_id=old.write_id,
+        sealed=old.sealed,
+    )
+
+
+def uses_secret(name: str, want: Collection[str], named: Collection[str]) -> bool:
+    """Return whether an application uses a secret.
+
+    `want` is the list of secrets that its pod asks for. Without one, the secrets `named` by its variables and rendered
+    files count, and if it names none, all do.
+    """
+    return name in want if want else not named or name in named
+
+
+def is_applier(record: Record, namespace: str, serviceaccount: str) -> bool:
+    """Return whether a workload is the secret's applier. That selects its version; it still needs a grant."""
+    applier = record.attributes.applier
+    return bool(applier) and applier == f"{namespace}/{serviceaccount}"
+
+
+def canary_version(record: Record, namespace: str, pod: str, pinned: bool = False) -> Record:
+    """Return the version on trial if the pod is in the canary, the previous one if not, and otherwise the newest.
+
+    A pod that has `pinned` the secret is in no wave: it cannot try a version, and would keep one that is undone.
+    """
+    canary = record.trying
+    if canary is None or (not pinned and admission_index(record.name, canary, f"{namespace}/{pod}")):
+        return record
+    return record.former()
+
+
+def is_pinned(mode: str, pinned: Container[str], name: str) -> bool:
+    """Return whether the application reads this secret only at startup, according to its sidecar's HELLO."""
+    return mode == "init" or names.is_pinned(pinned, name)
+
+
+def is_granted(grants: Container[str], namespace: str, serviceaccount: str) -> bool:
+    exact, any_account, any_namespace, everybody = matching_grants(namespace, serviceaccount)
+    return exact in grants or any_account in grants or any_namespace in grants or everybody in grants
+
+
+def cross_namespace_grants(namespace: str, grants: Iterable[str]) -> set[str]:
+    """Return those grants of a secret in `namespace` that can match workloads in other namespaces."""
+    own = f"{namespace}/"
+    return {grant for grant in grants if not grant.startswith(own)}
+
+
+@functools.lru_cache(maxsize=1024)  # every delivery needs them twice
+def matching_grants(namespace: str, serviceaccount: str) -> tuple[str, str, str, str]:
+    """Return the four grants that match this workload.
+
+    Comparing for equality leaves nothing to escape, and lets an index use grants as keys. A name with a `*` or a `/` in
+    it cannot come from a verified token; if it ever does, it matches only `*/*`.
+    """
+    if "*" in namespace or "/" in namespace or "*" in serviceaccount or "/" in serviceaccount:
+        return ("*/*",) * 4
+    return (f"{namespace}/{serviceaccount}", f"{namespace}/*", f"*/{serviceaccount}", "*/*")
+
+
+def next_change_ms(record: Record | None, wall_ms: int) -> int | None:
+    """Return the next time after `wall_ms` at which a validity window of the secret opens or closes, if any."""
+    if record is None or record.deleted:
+        return None
+    boundaries: tuple[int | None, ...] = record.attributes.window
+    # An older version that pods keep has its own window.
+    for older in (record.trying, record.kept, record.kept_trial):
+        if older is not None:
+            boundaries += older.attributes.window
+    return min((at_ms for at_ms in boundaries if at_ms is not None and at_ms > wall_ms), default=None)

@@ -1,0 +1,425 @@
+"""Computes each pod's standing in the rollout of a secret: whether it has its version, why not, and its health.
+
+What counts is the receipt in which a pod reports its files, not what it was sent. A rollout waits for a pod that may
+have the secret, takes it, and is connected or may still be reconnecting. So it does not wait for a deleted pod, for one
+that names a secret without a grant, or for one that has no space for it. But a pod that loses a secret because of the
+version on trial (the one in a canary) fails that canary.
+
+The hub holds this node's subscribers, which are the streams of the connected sidecars. A secret is "left out" of a pod
+that has no space for it. `record.trying` is the running canary, which admits pods in waves.
+
+A failure to render leaves a pod incomplete. A failure to notify does not, because the files are in place.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from typing import Final, TypeVar
+
+from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
+
+from raftsafe.model.api.answers import Standing
+from raftsafe.node.base.clock import Clock
+from raftsafe.node.delivery import policy
+from raftsafe.node.delivery.hub import Hub
+from raftsafe.node.delivery.orphans import Orphans
+from raftsafe.node.delivery.receipts import Receipt, why_left_out
+from raftsafe.node.store.canary import Canary, admission_index
+from raftsafe.node.store.records import Record
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire import reasons, sentences
+from raftsafe.sidecar.wire.protocol import carries
+from raftsafe.sidecar.wire.reasons import is_absence
+
+RECONNECT_GRACE_MS: Final = 120_000
+"""A sidecar that lost its node is back within seconds or, if all nodes refuse it, retries within half a minute. One
+that is away for longer than this is listed, but the rollout does not wait for it.
+"""
+ASSUME_HEALTHY_AFTER_MS: Final = 10_000
+"""A sidecar that is too old to report its application's health counts as healthy after this long without an error."""
+SHUTDOWN_GRACE_MS: Final = 15_000
+"""A pod in a canary whose application was not there to be notified may be shutting down: its sidecar is the last of its
+containers to stop. It is unhealthy only if it is still connected after this time."""
+RECEIPTS_PER_TURN: Final = 512
+"""How many receipts are evaluated in one iteration of the event loop, which serves thousands of streams."""
+_NO_REPORT: Final = m.Report()
+
+Item = TypeVar("Item")
+
+PodKey = tuple[str, str, str]
+"""Namespace, service account and name."""
+
+
+Evaluator = Callable[[Iterable[Receipt]], Iterator[tuple[PodKey, Standing]]]
+"""Turns receipts into the standings of their pods."""
+
+
+async def standings(hub: Hub, record: Record, clock: Clock, stale: Callable[[], bool]) -> AsyncIterator[Standing]:
+    """Yield the standing of each pod of this node once, even if it connects or disconnects meanwhile.
+
+    `stale()` returns whether this node has no quorum or is lagging.
+
+    This covers connected pods, recently disconnected ones, and pods that got the secret through an init container.
+    """
+    subscriber_ids = hub.subscriber_ids()
+    departed = hub.departed_receipts()
+    evaluate = _evaluator(record, clock, stale, hub.index, is_listed)
+    by_pod = await _standings_by_pod(hub, subscriber_ids, evaluate)
+    # Read the departed pods both before and after, so that one that moved meanwhile is not missed.
+    latest = list({receipt.key: receipt for receipt in (*departed, *hub.departed_receipts())}.values())
+    for first in range(0, len(latest), RECEIPTS_PER_TURN):
+        for key, standing in evaluate(latest[first : first + RECEIPTS_PER_TURN]):
+            by_pod.setdefault(key, standing)
+        await asyncio.sleep(0)
+    for standing in by_pod.values():
+        yield standing
+    for receipt in hub.init_receipts():
+        if record.name in receipt.placed:
+            yield standing_of(record, receipt, clock.wall_ms(), False, hub.index)
+
+
+async def connected_standings(hub: Hub, record: Record, clock: Clock, stale: Callable[[], bool]) -> list[Standing]:
+    """Return the standings of the connected pods that the secret concerns, at a cost that depends only on those.
+
+    A pod of a canary's first wave is included even if it has lost its grant, so that the canary learns that it cannot
+    try the version.
+    """
+    evaluate = _evaluator(record, clock, stale, hub.index, concerns)
+    by_pod = await _standings_by_pod(hub, list(hub.affected_subscribers(record)), evaluate)
+    first_wave = dict(record.trying.pods) if record.trying else {}
+    for name in first_wave:
+        namespace, _, pod = name.partition("/")
+        for receipt in hub.receipts_of(hub.subscribers_of_pod(namespace, pod)):
+            if not policy.is_granted(record.grants, namespace, receipt.serviceaccount):
+                by_pod.setdefault(receipt.key, standing_of(record, receipt, clock.wall_ms(), stale(), hub.index))
+    return list(by_pod.values())
+
+
+async def affected_receipts(hub: Hub, record: Record) -> list[Receipt]:
+    """Return the receipts of the connected sidecars that a change of the secret may concern."""
+    return await _collect(hub.receipts_of(list(hub.affected_subscribers(record))))
+
+
+async def all_receipts(hub: Hub) -> list[Receipt]:
+    """Return a receipt for each connected sidecar, and then for each that has recently left."""
+    connected = await _collect(hub.receipts_of(hub.subscriber_ids()))
+    return connected + hub.departed_receipts()
+
+
+async def orphaned_standings(orphans: Orphans, record: Record, wall_ms: int) -> dict[str, tuple[int, list[Standing]]]:
+    """Return, for each lost member, when it was lost and its pods that are granted the secret and have not
+    reconnected.
+    """
+    by_member = {}
+    for member, (since_ms, receipts) in orphans.receipts().items():
+        granted = [receipt for receipt in await _collect(receipts) if _is_granted(record, receipt)]
+        pods = await _collect(standing_of(record, receipt, wall_ms, False, 0) for receipt in granted)
+        by_member[member] = since_ms, pods
+    return by_member
+
+
+async def _collect(items: Iterator[Item]) -> list[Item]:
+    """Return the items of a lazy iterator, and let the event loop run after every RECEIPTS_PER_TURN of them."""
+    collected: list[Item] = []
+    while part := list(itertools.islice(items, RECEIPTS_PER_TURN)):
+        collected += part
+        await asyncio.sleep(0)
+    return collected
+
+
+def _is_granted(record: Record, receipt: Receipt) -> bool:
+    return policy.is_granted(record.grants, receipt.namespace, receipt.serviceaccount)
+
+
+def _evaluator(
+    record: Record, clock: Clock, stale: Callable[[], bool], applied: int, selects: Callable[[Record, Receipt], bool]
+) -> Evaluator:
+    """Return a function that yields the standing of each receipt that `selects` accepts, as of the time of its call."""
+
+    def evaluate(receipts: Iterable[Receipt]) -> Iterator[tuple[PodKey, Standing]]:
+        wall_ms = clock.wall_ms()
+        is_stale = stale()
+        for receipt in receipts:
+            if selects(record, receipt):
+                yield receipt.key, standing_of(record, receipt, wall_ms, is_stale, applied)
+
+    return evaluate
+
+
+async def _standings_by_pod(hub: Hub, subscriber_ids: list[int], evaluate: Evaluator) -> dict[PodKey, Standing]:
+    """Evaluate these subscribers, in slices, and merge the standings of sidecars that are in the same pod."""
+    by_pod: dict[PodKey, Standing] = {}
+    for first in range(0, len(subscriber_ids), RECEIPTS_PER_TURN):
+        for key, standing in evaluate(hub.receipts_of(subscriber_ids[first : first + RECEIPTS_PER_TURN])):
+            by_pod[key] = merge_standings(by_pod[key], standing) if key in by_pod else standing
+        await asyncio.sleep(0)
+    return by_pod
+
+
+def concerns(record: Record, receipt: Receipt) -> bool:
+    """Return whether a pod asks for the secret, has it, uses it, or is granted it and takes all its granted secrets.
+
+    It never concerns an init container, which exits by itself, or a sidecar that has sent BYE.
+    """
+    if receipt.mode == "init" or receipt.left:
+        return False
+    if record.name in receipt.placed or record.name in receipt.want or _in_use(record.name, receipt):
+        return True
+    takes_it_if_granted = not receipt.want and record.name not in receipt.excluded
+    return record.name in receipt.former or (takes_it_if_granted and _is_granted(record, receipt))
+
+
+def is_listed(record: Record, receipt: Receipt) -> bool:
+    """Return whether the rollout shows this pod: the secret concerns it, or its init container waits for a grant."""
+    if receipt.mode != "init":
+        return concerns(record, receipt)
+    return record.name in receipt.want and record.name not in receipt.placed and not _is_granted(record, receipt)
+
+
+def merge_standings(first: Standing, second: Standing) -> Standing:
+    """Return the standing of a pod with two sidecars: the worse one, or the first if they are equal.
+
+    The secret is pinned in the pod if it is in either, with the lower version in use. An unknown version is the lowest.
+    """
+    worse = second if _severity(second) > _severity(first) else first
+    in_use = [standing.in_use for standing in (first, second) if standing.pinned]
+    if not in_use:
+        return worse
+    return replace(worse, pinned=True, in_use=min(in_use, key=lambda version: -1 if version is None else version))
+
+
+def _severity(standing: Standing) -> tuple[bool, bool, bool]:
+    """Return a sort key. Delaying the rollout is worst, then being unhealthy, then unknown health."""
+    return standing.counts and bool(standing.reason), standing.well is False, standing.well is None
+
+
+def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, applied: int) -> Standing:
+    """Return a pod's standing in the rollout of a secret, from its receipt.
+
+    `stale` says whether this node has no quorum or is lagging. `newest` is as of log index `applied`, so a receipt with
+    a higher index may have a newer version.
+    """
+    pinned = policy.is_pinned(receipt.mode, receipt.pinned, newest.name)
+    is_applier = policy.is_applier(newest, receipt.namespace, receipt.serviceaccount)
+    on_trial = started_on_trial(newest, receipt)
+    # The version that this pod is meant to have, which is older than `newest` outside a canary.
+    due = policy.version_for(newest, *receipt.key, pinned, wall_ms, on_trial)
+    reason, detail = _obstacle(due, newest, receipt, wall_ms) or _progress(due, receipt, stale, applied, newest.version)
+    admitting_canary = newest.trying if due is newest and not is_applier else None
+    in_canary_since = _admitted_at(due.name, admitting_canary, receipt)
+    waited_for = reason not in reasons.NOT_WAITED_FOR
+    is_healthy = None
+    problem = ""
+    # A pod without space for the secret has no health to report, unless the version on trial is what does not fit.
+    if reason != reasons.LEFT_OUT:
+        is_healthy, problem = application_health(due, receipt, wall_ms, in_canary_since)
+    elif admitting_canary is not None and _lost_to_canary(due, receipt, admitting_canary.before):
+        waited_for = True
+        is_healthy = False
+        problem = f"it had the previous version, but has no room for this one: {detail}"
+    if is_applier and _waits_for_room(newest, problem):
+        is_healthy = None
+        problem = ""
+        detail = "waits for room for a third password"
+    if on_trial and is_healthy:
+        is_healthy = None  # its sidecar cannot see whether the application has started
+    # An application that has not started has not read any version yet.
+    pinned = pinned and _has_started(receipt, due.name)
+    report = receipt.report or _NO_REPORT
+    return Standing(
+        pod=receipt.pod,
+        namespace=receipt.namespace,
+        serviceaccount=receipt.serviceaccount,
+        node=receipt.node,
+        connected=receipt.connected,
+        since_ms=receipt.since_ms,
+        at_ms=receipt.at_ms,
+        version=receipt.placed.get(due.name),
+        reason=reason,
+        detail=detail or _failing_step(receipt.report, is_judged=is_healthy is not None),
+        counts=waited_for and _is_present(receipt, wall_ms),
+        in_canary=admitting_canary is not None,
+        well=is_healthy,
+        unwell=problem,
+        # A sidecar of 0.2.0 shows it only by asking for a restart.
+        pinned=pinned or report.notify == sentences.RESTART_DUE,
+        in_use=_in_use(due.name, receipt) if pinned else None,
+        init=receipt.mode == "init",
+        started_on_trial=on_trial,
+        tries_at_startup=receipt.tries_at_startup,
+        notify_kind=receipt.known_notify_kind,
+        verifies=receipt.verifies,
+        outside_canary=is_applier or (pinned and not _uses(receipt, due.name)),
+        lacks_secret=_lacks_secret(receipt),
+        cannot_start=cannot_start(receipt) or UNSET,
+        holds=receipt.holds,
+        held=report.held,
+        held_version=report.held_for.get(newest.name, 0),
+        verified=report.verified.get(newest.name) == newest.version,
+    )
+
+
+def _admitted_at(secret: str, canary: Canary | None, receipt: Receipt) -> int:
+    """Return the log index at which a wave has admitted the pod, or 0."""
+    if canary is None:
+        return 0
+    return admission_index(secret, canary, f"{receipt.namespace}/{receipt.pod}")
+
+
+def _waits_for_room(record: Record, problem: str) -> bool:
+    """Return whether an applier's problem is only that wait, during which applications keep a login that works."""
+    return record.awaits_applier and reasons.is_wait_for_room(problem)
+
+
+def cannot_start(receipt: Receipt) -> bool:
+    """Return whether a restart would replace the pod with one that waits for a secret or a rendered file."""
+    report = receipt.report or _NO_REPORT
+    return receipt.tries_at_startup and bool(report.missing or report.render)
+
+
+def _lacks_secret(receipt: Receipt) -> bool | UnsetType:
+    """Return True if a restart would replace the pod with one that cannot start, because a secret is missing."""
+    return bool(receipt.tries_at_startup and receipt.report and receipt.report.missing) or UNSET
+
+
+def _failing_step(report: m.Report | None, is_judged: bool) -> str:
+    """Describe a failing notification, or the failing health check of an application that may still be starting."""
+    if report is None:
+        return ""
+    if report.notify:
+        return sentences.NOTIFY_DETAIL + report.notify
+    return f"verify: {report.unwell}" if report.unwell and report.told == 0 and not is_judged else ""
+
+
+def _uses(receipt: Receipt, name: str) -> bool:
+    """Return whether the pod's application uses the secret, according to what the pod requests or names."""
+    return policy.uses_secret(name, receipt.want, receipt.volume.named if receipt.volume else ())
+
+
+def _obstacle(due: Record, newest: Record, receipt: Receipt, wall_ms: int) -> tuple[str, str] | None:
+    """Return the reason code and the detail if this node withholds the version `due` from the pod, or else None.
+
+    It does so if access is denied, if the pod has no space, or while the applier has not confirmed `newest`.
+    """
+    access = policy.check_access(due, receipt.namespace, receipt.serviceaccount, wall_ms)
+    if not isinstance(access, policy.Allowed):
+        return access.code, ""
+    if (why := why_left_out(receipt, due.name, newest.edited)) is not None:
+        return reasons.LEFT_OUT, why
+    if newest.awaits_applier and not policy.is_applier(newest, receipt.namespace, receipt.serviceaccount):
+        return reasons.APPLIER, ""
+    return None
+
+
+def _has_started(receipt: Receipt, name: str) -> bool:
+    """Return whether the application has started, which it has not while an init container waits for the secret."""
+    return receipt.mode != "init" or name in receipt.placed
+
+
+def _is_present(receipt: Receipt, wall_ms: int) -> bool:
+    """Return whether this is a sidecar that is connected, or may be on its way to another node."""
+    return receipt.mode != "init" and (receipt.connected or 0 <= wall_ms - receipt.since_ms < RECONNECT_GRACE_MS)
+
+
+def started_on_trial(record: Record, receipt: Receipt) -> bool:
+    """Return whether the application of this pod started with the version that is on trial.
+
+    That is possible only in a pod that reads the secret at startup, and whose kind a canary may start with the new
+    version (`tries_at_startup`). The pod is already running, so the version in its files decides.
+    """
+    if not receipt.tries_at_startup or policy.is_applier(record, receipt.namespace, receipt.serviceaccount):
+        return False
+    placed = receipt.placed.get(record.name, 0)
+    return policy.starts_on_trial(record, receipt.namespace, receipt.serviceaccount, placed, is_new=False)
+
+
+def _lost_to_canary(record: Record, receipt: Receipt, before: int) -> bool:
+    """Return whether a pod that lacks space for the version on trial would have had the version `before` it.
+
+    That is the case if the secret has outgrown the pod's volume. It is also the case if the pod has the version on
+    trial, but its file with all secrets omits it and last contained version `before` or a later one.
+    """
+    if receipt.volume is not None and record.name in receipt.volume.outgrown:
+        return True
+    omitted = 0 if receipt.report is None else receipt.report.omitted.get(record.name, 0)
+    return omitted >= before and receipt.placed.get(record.name) == record.version
+
+
+def _in_use(name: str, receipt: Receipt) -> int | None:
+    """Return the version of a pinned secret that the application started with, or None if the sidecar does not report
+    it.
+    """
+    started = None if receipt.report is None else receipt.report.started
+    return None if started is None else started.get(name, receipt.placed.get(name, 0))
+
+
+def application_health(record: Record, receipt: Receipt, wall_ms: int, since: int) -> tuple[bool | None, str]:
+    """Return whether the application is healthy with this version (None if unknown), and the problem if it is not.
+
+    `since` is the log index at which a canary admitted the pod, or 0. The version arrives later if an applier, a grant
+    or the validity window delays it. A report about an index before both describes the previous version, unless
+    the files have that index too, as when a wave was widened after the pod got the version.
+    """
+    if since and receipt.trial_indexes:
+        since = max(since, receipt.trial_indexes.get(record.name, 0))
+    unknown = None, ""
+    report = receipt.report
+    report_age_ms = wall_ms - receipt.at_ms
+    if not receipt.connected or not receipt.at_ms or receipt.error not in ("", reasons.RENDER_FAILED):
+        return unknown
+    if receipt.placed.get(record.name, 0) < record.version:
+        return unknown
+    if report is not None and report.told is not None:  # the sidecar reports health
+        is_unreachable = report.unwell == report.notify and is_absence(report.notify)
+        if since and is_unreachable and report_age_ms < SHUTDOWN_GRACE_MS:
+            return unknown  # the pod may be shutting down
+        if report.told < min(since, receipt.index):
+            return unknown  # the application has not been notified of this version yet
+        if _awaits_first_check(receipt, report):
+            return unknown
+        return not report.unwell, report.unwell
+    if report_age_ms < ASSUME_HEALTHY_AFTER_MS:
+        return unknown
+    problem = "" if report is None else report.notify or _render_error(record, report)
+    return not problem, problem
+
+
+def _awaits_first_check(receipt: Receipt, report: m.Report) -> bool:
+    """Return whether the first health check has no result yet. A held pod that asks for a restart has a `told`."""
+    return receipt.verifies and not report.unwell and (not report.told or bool(report.held))
+
+
+def _render_error(record: Record, report: m.Report) -> str:
+    """Return the reported rendering error if it may involve this secret, or else "". One that names no secrets may
+    involve any.
+    """
+    return report.render if not report.unrendered or record.name in report.unrendered else ""
+
+
+def _progress(record: Record, receipt: Receipt, stale: bool, applied: int, newest: int) -> tuple[str, str]:
+    """Return the reason code and the detail for a pod that may have the secret. Both are empty if the pod is up to
+    date.
+
+    `record` is the version that is meant for this pod, and `newest` the highest version in the store.
+    """
+    version = receipt.placed.get(record.name)
+    if receipt.error == reasons.NODE_BEHIND and not receipt.connected:
+        return reasons.AHEAD, f"rejected: it has seen index {receipt.index}, which this store has not reached"
+    # This node has applied all that the pod has seen, so the higher version is not just one that is still on its way.
+    if version is not None and version > newest and receipt.index <= applied:
+        return reasons.AHEAD, f"the highest version in this store is {newest}"
+    if version is not None and version >= record.version:
+        failed = "" if receipt.report is None else _render_error(record, receipt.report)
+        return (reasons.RENDER_FAILED, failed) if failed else ("", "")
+    if record.name in receipt.former and receipt.connected:
+        return reasons.POD_BEHIND, "it keeps the value from a former store until a restore, a put or a rotation by hand"
+    if not carries(receipt.protocol, record.fields):
+        return reasons.VERSION, ""
+    if receipt.error in (reasons.NO_SPACE, reasons.WRITE_FAILED):
+        return receipt.error, ""
+    if not receipt.connected:
+        return reasons.DISCONNECTED, ""
+    return reasons.STALE if stale else reasons.POD_BEHIND, receipt.error

@@ -1,0 +1,495 @@
+"""Defines a subscriber, which is the hub's state for one sidecar's stream, and the actions that the hub returns.
+
+10 000 subscribers are in memory at once, so they have slots, and what most of them never need is None.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Final, NamedTuple
+
+from msgspec import Struct
+
+from raftsafe.node.delivery import policy
+from raftsafe.node.delivery.ranking import NO_SHARE
+from raftsafe.node.delivery.receipts import Receipt
+from raftsafe.node.delivery.volume_budget import VolumeBudget
+from raftsafe.node.store.records import Record
+from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.protocol import VERSIONS
+
+NOTHING: Final[frozenset[str]] = frozenset()
+"""An empty set that all subscribers share, because each empty set takes 216 bytes."""
+MAX_PENDING_NAMES: Final = 256
+"""With more changed names than this, a full pass over a subscriber needs less memory and is about as fast."""
+MAX_UNANSWERED_SYNCS: Final = 64
+"""The most receipts that a sidecar can have credit for. Those do not count toward its rate limit."""
+
+
+@dataclass(frozen=True, slots=True)
+class Subscription:
+    """A verified identity, and what its HELLO asked for."""
+
+    namespace: str
+    serviceaccount: str
+    pod: str
+    instance: str
+    """Identifies the sidecar's process."""
+    agent: str = ""
+    have: Mapping[str, int] = field(default_factory=dict)
+    """The versions that it claims to have in its files."""
+    want: frozenset[str] = frozenset()
+    """The secrets that it asks for. Empty means all that it is granted."""
+    mode: str = "run"
+    """"run" for a sidecar, and "init" for an init container."""
+    protocol: int = VERSIONS[-1]
+    """The negotiated protocol version."""
+    pinned: frozenset[str] = frozenset()
+    """The secrets that its application reads only at startup."""
+    named: frozenset[str] = frozenset()
+    """The secrets that the pod's variables and rendered files name."""
+    optional: frozenset[str] = frozenset()
+    """The secrets in `want` or `named` that the pod does not wait for."""
+    excluded: frozenset[str] = frozenset()
+    """The secrets that it does not want, even if they are granted."""
+    room: int = 0
+    """The size of its volume in bytes, or 0 if unknown."""
+    inodes: int = 0
+    """The inodes of its volume, or 0 if unknown."""
+    resumed: bool = False
+    """Whether it has received secrets from this store before."""
+    former: tuple[str, ...] = ()
+    """The secrets in its files, if those are from another store."""
+    kept: frozenset[str] = frozenset()
+    """The secrets that it has from a lost store."""
+    inherited: tuple[str, ...] = ()
+    """The secrets in its files, if this store was restored from the one that they came from."""
+    removed: Mapping[str, int] = field(default_factory=dict)
+    """The last versions of secrets that were removed from its files."""
+    pod_uid: str = ""
+    """The UID in its token, or "" if the token is bound to no pod."""
+    tries_at_startup: bool = False
+    """Whether it may start with a version on trial. That needs a pod UID, by which its health is looked up."""
+    is_new: bool = False
+    """Whether it has no files yet, so that its application has not started."""
+    notify_kind: str = ""
+    """How it notifies its application, or "" if it is too old to report that."""
+    verifies: bool = False
+    """Whether it reports that it has a `verify` check."""
+    holds: bool = False
+    """Whether that check has `hold=yes`."""
+    written: Mapping[str, int] = field(default_factory=dict)
+    """When each version in `have` was written, as far as the sidecar knows."""
+    doubtful_after_ms: int | None = None
+    """If it does not know, a version that the store has written after this time may differ from the pod's."""
+
+
+class Send(Struct, frozen=True, gc=False):
+    """Append this frame to the subscriber's stream. Others may get the same object."""
+
+    subscriber: int
+    frame: bytes
+    record: Record | None = None
+    """The version whose value is in the frame, for the audit log."""
+
+    def __repr__(self) -> str:
+        """Omit the frame, which may contain a value."""
+        return f"Send({self.subscriber}, {len(self.frame)} bytes)"
+
+    def __getitem__(self, index: int | slice) -> object:
+        """Allow indexing and unpacking, as the other actions do."""
+        return (self.subscriber, self.frame, self.record)[index]
+
+    def __len__(self) -> int:
+        return len(self.__struct_fields__)
+
+
+class Close(NamedTuple):
+    """End this subscriber's stream; it has already been unsubscribed."""
+
+    subscriber: int
+    reason: str
+
+
+class Withheld(NamedTuple):
+    """Audit that a subscriber does not get a secret which it asked for or had. Reported once per reason code."""
+
+    subscriber: int
+    name: str
+    code: str
+
+
+class DecryptionFailed(NamedTuple):
+    """Log that a value could not be decrypted with this node's keys."""
+
+    name: str
+    version: int
+    error: str
+    """The type of the error. Its text is omitted, because it may quote the value."""
+
+
+Action = Send | Close | Withheld | DecryptionFailed
+
+
+@dataclass(slots=True)
+class Withdrawal:
+    """The removal of a whole secret or of a field, which was sent at the log index `index`."""
+
+    index: int
+    is_whole: bool = True
+    has_failed: bool = False
+
+
+@dataclass(slots=True)
+class LostVersion:
+    """A version in a pod's files that the store has lost, because its volumes were restored (reused.py)."""
+
+    version: int
+    replaced_at: int = 0
+    """The log index at which the store's own version was sent, or 0."""
+
+
+class Subscriber:
+    """The state of one open stream.
+
+    The fields are grouped by who changes them: the hub, or the passes of SubscriberSync.
+    """
+
+    __slots__ = (
+        "agent",
+        "at_ms",
+        "batch_foreign_bytes",
+        "batch_removals",
+        "batch_replaced_bytes",
+        "blocked",
+        "denied",
+        "error",
+        "excluded",
+        "from_other_store",
+        "holds",
+        "id",
+        "index",
+        "inherited",
+        "instance",
+        "is_full_pass",
+        "is_new",
+        "is_queued",
+        "is_resumed",
+        "kept",
+        "kept_changed",
+        "lag_index",
+        "lag_start_ms",
+        "lost",
+        "mode",
+        "namespace",
+        "needs_sync",
+        "notify_kind",
+        "optional",
+        "overflow",
+        "pending",
+        "pending_full",
+        "pinned",
+        "placed",
+        "pod",
+        "pod_uid",
+        "protocol",
+        "queued_bytes",
+        "remaining",
+        "report",
+        "reported_left_out",
+        "round",
+        "serviceaccount",
+        "since_ms",
+        "stale",
+        "trial_indexes",
+        "trials",
+        "tries_at_startup",
+        "unanswered_syncs",
+        "unconfirmed",
+        "verifies",
+        "versions",
+        "volume",
+        "want",
+        "withdrawn",
+    )
+
+    def __init__(  # noqa: PLR0915 - the docstrings of the fields count as statements
+        self, subscriber_id: int, subscription: Subscription, held: dict[str, int], wall_ms: int, stale: bool
+    ) -> None:
+        # Fixed for the life of the stream. Most are documented in Subscription.
+        self.id = subscriber_id
+        self.namespace = sys.intern(subscription.namespace)  # one copy for all pods of a workload
+        self.serviceaccount = sys.intern(subscription.serviceaccount)
+        self.pod = subscription.pod
+        self.pod_uid = subscription.pod_uid
+        self.tries_at_startup = subscription.tries_at_startup
+        self.notify_kind = subscription.notify_kind
+        self.verifies = subscription.verifies
+        self.holds = subscription.holds
+        self.instance = subscription.instance
+        self.agent = subscription.agent
+        self.mode = subscription.mode
+        self.protocol = subscription.protocol
+        self.want = subscription.want
+        self.optional = subscription.optional or NOTHING
+        self.excluded = subscription.excluded or NOTHING
+        self.pinned = subscription.pinned or NOTHING
+        self.since_ms = wall_ms
+        self.volume: VolumeBudget | None = None
+        """The space for foreign secrets, or None if the sidecar lists all its secrets in `want`."""
+        if not subscription.want:
+            named = subscription.named or NOTHING
+            self.volume = VolumeBudget(self.namespace, named, subscription.room, subscription.inodes)
+
+        # What the sidecar has been sent. Only passes change these.
+        self.versions = held
+        """The versions that it was sent or claimed in HELLO. While a name is here, its version never decreases."""
+        self.kept = subscription.kept or NOTHING
+        """The secrets whose files are still from a lost store."""
+        self.inherited = frozenset(subscription.inherited) or NOTHING
+        """The secrets that it had before a restore. Its first full set replaces, removes or keeps each."""
+        self.unconfirmed: dict[str, Withdrawal] | None = None
+        """The withdrawals that an older sidecar has not confirmed. Receipts change them too (old_sidecars.py)."""
+        self.lost: dict[str, LostVersion] | None = None
+        """The versions in HELLO that are not the store's versions of those numbers."""
+        self.withdrawn: dict[str, int] | None = None
+        """The versions on trial that were removed from the pod."""
+        self.trial_indexes: Mapping[str, int] | None = None
+        """The log index at which each version on trial was sent, or was found in the pod when this stream began."""
+        self.trials: Mapping[str, int] | None = None
+        """If it `holds`: the versions on trial that its last SYNC listed."""
+        self.denied: dict[str, str] | None = None
+        """The last reason code sent for each secret that it asked for and does not get."""
+        self.overflow = False
+        """Whether it may have more secrets than one sidecar can have."""
+        self.stale = stale
+        """Whether it was last told that this node has no quorum or is lagging."""
+        self.reported_left_out = NO_SHARE.left_out
+        """The last LEFT_OUT that it was sent."""
+        self.is_new = subscription.is_new
+        """Whether the pod has no files yet. False once its first full set is sent."""
+        self.is_resumed = subscription.resumed
+        """Whether it has received secrets before, which may still wait in its memory. True after its first full set."""
+        self.from_other_store = frozenset(subscription.former) or NOTHING
+        """The secrets whose files are from another store. Empty once its first full set is sent."""
+
+        # The current pass, and its batch (the frames since the last SYNC). Only passes change these.
+        self.remaining: list[str] | None = None
+        """The names left to check, with the next one at the end. None between passes."""
+        self.is_full_pass = False
+        """Whether the pass checks every name, and not only the changed ones."""
+        self.needs_sync = False
+        """Whether the batch has anything for the sidecar to apply."""
+        self.batch_removals = 0
+        """The number of GONE frames in the batch."""
+        self.batch_replaced_bytes = 0
+        """The size of the old versions that stay in the volume until the batch is written."""
+        self.batch_foreign_bytes = 0
+        """The size of the foreign secrets in the batch. Always 0 without a `volume`."""
+
+        # The next pass. The hub adds to these, and a pass resets them when it begins.
+        self.pending: set[str] | None = None
+        """The changed names to check, except foreign ones. None if there are none."""
+        self.pending_full = True
+        """Whether to check every name instead. A pass also sets it when it frees a slot after an overflow."""
+        self.kept_changed: set[str] | None = None
+        """The changed names in `kept`."""
+
+        # Scheduling and the last receipt. Only the hub changes these.
+        self.is_queued = False
+        """Whether it is in the hub's queue, waiting for its turn."""
+        self.round = 0
+        """How many rounds of changes the hub had begun when it subscribed."""
+        self.placed = dict(held)
+        """The versions in its files, according to its last receipt or its HELLO."""
+        self.index = 0
+        """The log index of those files."""
+        self.error = ""
+        """The error code in its last receipt, if any."""
+        self.at_ms = 0
+        """When that receipt arrived, or 0 before the first."""
+        self.report: m.Report | None = None
+        """The details in that receipt. An older sidecar sends none."""
+
+        # Flow control. Passes raise these, and the hub lowers them when the network or the sidecar has caught up.
+        self.queued_bytes = 0
+        """How much the network has not taken yet."""
+        self.blocked = False
+        """Whether its queue is full, so that it gets no turn."""
+        self.unanswered_syncs = 0
+        """How many SYNCs no receipt has followed yet. At most MAX_UNANSWERED_SYNCS."""
+
+        # The lag metric times one change at a time, from the hub's first sight of it to the receipt.
+        self.lag_start_ms = 0
+        """When the hub saw that change, or 0 if none is being timed."""
+        self.lag_index = 0
+        """The index of the SYNC that delivered it, or 0 until a pass has sent that."""
+
+    @property
+    def key(self) -> tuple[str, str, str, str]:
+        """The identity of the sidecar's process. A second stream with the same key is a reconnection."""
+        return (self.namespace, self.serviceaccount, self.pod, self.instance)
+
+    @property
+    def started(self) -> Mapping[str, int]:
+        """The versions that its application started with, for secrets whose files have changed or been removed."""
+        return {} if self.report is None else self.report.started or {}
+
+    def version_due(self, record: Record, wall_ms: int) -> Record:
+        """Return the version of a secret that is meant for this pod. This does not check access.
+
+        A pod that started with an earlier version on trial gets that one again, because it accepts no older version.
+        """
+        pinned = policy.is_pinned(self.mode, self.pinned, record.name)
+        highest_in_pod = max(self.versions.get(record.name, 0), self.started.get(record.name, 0))
+        on_trial = (
+            self.tries_at_startup
+            and policy.uses_secret(record.name, self.want, self.volume.named if self.volume else ())
+            and policy.starts_on_trial(
+                record, self.namespace, self.serviceaccount, highest_in_pod, is_new=self.is_new, pod_uid=self.pod_uid
+            )
+        )
+        due = policy.version_for(record, self.namespace, self.serviceaccount, self.pod, pinned, wall_ms, on_trial)
+        # While the newest version waits for the applier, a pod keeps what it got in a canary, with that one's window.
+        if record.kept_trial is not None and due.version < record.kept_trial.version:
+            lost = (self.withdrawn or {}).get(record.name, 0)
+            if self.versions.get(record.name) == record.kept_trial.version or due.version < lost:
+                return record.released_trial() or due
+        if self.tries_at_startup and due.version < record.version:
+            return policy.earlier_trial_version(record, self._lost_version(record)) or due
+        return due
+
+    def _lost_version(self, record: Record) -> int:
+        """Return the version on trial that the pod had before its file was removed, or 0.
+
+        If the file was removed on an earlier stream, the only evidence is the pod's own report of what it started with.
+        That is trusted only if the canary has allowed this service account to start with the version on trial.
+        """
+        if self.withdrawn and record.name in self.withdrawn:
+            return self.withdrawn[record.name]
+        is_admitted = policy.is_admitted(record, self.namespace, self.serviceaccount)
+        return self.started.get(record.name, 0) if is_admitted else 0
+
+    def mark_pending(self, name: str) -> None:
+        """Include a secret in the next pass, or make that a full pass if too many have changed.
+
+        A foreign secret is recorded in the volume budget instead, because it is sent only if there is space for it.
+        """
+        if self.volume is not None and self.volume.is_foreign(name):
+            self.volume.note_change(name, is_in_pod=name in self.versions)
+        elif not self.pending_full:
+            if self.pending is None:
+                self.pending = {name}
+            elif len(self.pending) < MAX_PENDING_NAMES:
+                self.pending.add(name)
+            else:
+                self.pending = None
+                self.pending_full = True
+
+    def record_delivery(self, name: str, version: int) -> None:
+        """Record that a version was sent, which ends any denial, withdrawal or kept file of that secret."""
+        self.versions[name] = version
+        if name in self.kept:
+            self.kept -= {name}
+        if self.denied is not None:
+            self.denied.pop(name, None)
+        if self.withdrawn is not None:
+            self.withdrawn.pop(name, None)
+
+    def record_trial(self, name: str, index: int) -> None:
+        """Record that the pod has a version on trial from this log index on. Receipts share the mapping."""
+        self.trial_indexes = {**(self.trial_indexes or {}), name: index}
+
+    def record_denial(self, name: str, code: str) -> bool:
+        """Record why a secret is not sent, and return whether that differs from the last recorded reason."""
+        if self.denied is None:
+            self.denied = {}
+        is_new_reason = self.denied.get(name) != code
+        self.denied[name] = code
+        return is_new_reason
+
+    def forget_denials(self, names: Iterable[str]) -> None:
+        if self.denied:
+            for name in names:
+                self.denied.pop(name, None)
+
+    def end_batch(self, *, stale: bool, completes_set: bool) -> None:
+        """Record that a SYNC is sent. With `completes_set`, it tells the sidecar that it has all its secrets."""
+        self.stale = stale
+        self.needs_sync = False
+        self.batch_removals = self.batch_replaced_bytes = self.batch_foreign_bytes = 0
+        self.unanswered_syncs = min(self.unanswered_syncs + 1, MAX_UNANSWERED_SYNCS)
+        if completes_set:
+            self.is_new = False
+            self.is_resumed = True
+            self.from_other_store = self.inherited = NOTHING
+
+    def withdraw(self, name: str, record: Record | None) -> bool:
+        """Record that the pod loses a secret, and return whether it had it."""
+        version = self.versions.pop(name, None)
+        if version and record is not None:
+            self._remember_trial(record, version)
+        return version is not None
+
+    def _remember_trial(self, record: Record, version: int) -> None:
+        """Remember a removed version if it was on trial. The pod accepts no older one if the secret returns."""
+        if record.differs_by_pod and record.released().version < version <= record.version:
+            self.withdrawn = {**(self.withdrawn or {}), record.name: version}
+
+    def resume(self, subscription: Subscription, source: Callable[[str], Record | None], wall_ms: int) -> None:
+        """Take over what the pod has lost on an earlier stream, and what it keeps after a restore."""
+        for record in filter(None, map(source, subscription.removed)):
+            self._remember_trial(record, subscription.removed[record.name])
+        for record in filter(None, map(source, subscription.inherited)):
+            # The applier has not confirmed any version yet, or may not get one.
+            if not self.version_due(record, wall_ms).version or record.needs_clearance:
+                self.kept |= {record.name}
+
+    def receipt(self, node: str) -> Receipt:
+        """Return a snapshot of what the sidecar last reported.
+
+        Its reported staleness is cleared once this node is up to date again. The sidecar would correct it only with its
+        next receipt, which may be days away.
+        """
+        report = self.report
+        if report is not None and report.staleness_ms and not self.stale:
+            report = replace(report, staleness_ms=0)
+        return Receipt(
+            pod=self.pod,
+            namespace=self.namespace,
+            serviceaccount=self.serviceaccount,
+            node=node,
+            since_ms=self.since_ms,
+            index=self.index,
+            placed=dict(self.placed),
+            error=self.error,
+            mode=self.mode,
+            agent=self.agent,
+            at_ms=self.at_ms,
+            want=self.want,
+            optional=self.optional,
+            excluded=self.excluded,
+            report=report,
+            protocol=self.protocol,
+            pinned=self.pinned,
+            volume=self.volume,
+            denied=dict(self.denied) if self.denied else None,
+            former=self.kept,
+            pod_uid=self.pod_uid,
+            tries_at_startup=self.tries_at_startup,
+            notify_kind=self.notify_kind,
+            verifies=self.verifies,
+            holds=self.holds,
+            trial_indexes=self.trial_indexes,
+        )
+
+    @property
+    def held(self) -> dict[str, int]:
+        """The released name of `versions`."""
+        return self.versions
+
+    @held.setter
+    def held(self, versions: dict[str, int]) -> None:
+        self.versions = versions

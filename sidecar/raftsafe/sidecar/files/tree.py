@@ -1,0 +1,182 @@
+"""Creates and removes files, directories and links in the volume, each with as few system calls as possible.
+
+No link is followed, no file is overwritten, and no other user can read a file before it is complete. Functions raise
+OSError unless they say otherwise.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import json
+import os
+import stat
+from collections.abc import Iterator, Mapping, Set
+from typing import Any, Final
+
+from raftsafe.sidecar.settings.environment import PLAIN_VIEW
+from raftsafe.sidecar.wire import reasons
+
+DIRECTORY_MODE: Final = 0o755
+NO_SPACE_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.ENOMEM})
+"""The error numbers that mean that the volume is full."""
+_CREATE_FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+
+
+class WriteError(Exception):
+    """A new generation could not be written, so the previous one is still current."""
+
+    def __init__(self, code: str, message: str, damaged: bool = False) -> None:
+        super().__init__(message)
+        self.code = code
+        """The reason code for the receipt."""
+        self.damaged = damaged
+        """Whether another process has removed current files. The caller must then call Generations.recover()."""
+
+
+def to_write_error(error: OSError | WriteError, root: str) -> WriteError:
+    """Convert an OSError to a WriteError with the matching reason code."""
+    if isinstance(error, WriteError):
+        return error
+    if error.errno in NO_SPACE_ERRNOS:
+        return WriteError(reasons.NO_SPACE, f"{root} is full ({error.strerror}); the existing files are kept")
+    return WriteError(reasons.WRITE_FAILED, f"{root} cannot be written: {error.strerror}")
+
+
+def run_steps(steps: Iterator[None]) -> None:
+    """Run a generator to its end. Writers yield after each system call, so that tests can simulate a crash there."""
+    for _ in steps:
+        pass
+
+
+def write(path: str, data: bytes, mode: int, group: int | None = None) -> None:
+    """Create a new file. It gets its mode last, so that no other user can read it before it is complete."""
+    descriptor = os.open(path, _CREATE_FLAGS, 0o600)
+    try:
+        view = memoryview(data)
+        while view:
+            view = view[os.write(descriptor, view) :]
+        if group is not None:
+            os.fchown(descriptor, -1, group)
+        os.fchmod(descriptor, mode)
+    finally:
+        os.close(descriptor)
+
+
+def make_directory(path: str, group: int | None = None) -> None:
+    """Create a directory with mode 0755, whatever the umask. An inherited setgid bit stays, because fsGroup relies on
+    it.
+    """
+    os.mkdir(path, 0o700)
+    if group is not None:
+        os.chown(path, -1, group)
+    os.chmod(path, DIRECTORY_MODE | os.stat(path).st_mode & stat.S_ISGID)
+
+
+def make_directories(path: str, group: int | None = None) -> None:
+    """Create a directory and its parents like make_directory(), unless they exist."""
+    if not os.path.isdir(path):
+        make_directories(os.path.dirname(path), group)
+        make_directory(path, group)
+
+
+def link_or_copy(old: str, new: str, group: int | None) -> None:
+    """Hard-link a file to a new path, or copy it if linking is not permitted, as for another user's file."""
+    try:
+        os.link(old, new, follow_symlinks=False)
+    except PermissionError:
+        with open(old, "rb") as file:
+            write(new, file.read(), stat.S_IMODE(os.fstat(file.fileno()).st_mode), group)
+
+
+def discard(path: str) -> None:
+    """Delete a file if it exists."""
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(path)
+
+
+def remove(path: str) -> bool:
+    """Delete a directory tree without following links. Return False if any of it remains. This never raises."""
+    with contextlib.suppress(OSError), os.scandir(path) as entries:
+        for entry in list(entries):
+            if entry.is_dir(follow_symlinks=False):
+                remove(entry.path)
+            else:
+                with contextlib.suppress(OSError):
+                    os.unlink(entry.path)
+    with contextlib.suppress(OSError):
+        os.rmdir(path)
+    return not os.path.lexists(path)
+
+
+# -- links ---------------------------------------------------------------------------------------------------------
+# The links that an application opens, `db -> ..data/db`: one for each secret or namespace in the volume.
+DATA: Final = "..data"
+
+
+def is_our_link(root: str, name: str) -> bool:
+    """Return whether `name` is a link of the form that the sidecar creates: `name -> ..data/name`."""
+    try:
+        return os.readlink(f"{root}/{name}") == f"{DATA}/{name}"
+    except OSError:
+        return False
+
+
+def is_dangling_link(root: str, name: str) -> bool:
+    """Return whether `name` is one of the sidecar's links, and its target no longer exists."""
+    return is_our_link(root, name) and not os.path.lexists(f"{root}/{DATA}/{name}")
+
+
+def make_links(root: str, names: Set[str], created: list[str]) -> Iterator[None]:
+    """Create the missing links, adding each to `created` and yielding after it. Raises OSError and WriteError."""
+    for name in sorted(names):
+        try:
+            os.symlink(f"{DATA}/{name}", f"{root}/{name}")
+        except FileExistsError:
+            if not is_our_link(root, name):
+                raise WriteError(
+                    reasons.WRITE_FAILED, f"{root}/{name} already exists, and was not created by the sidecar"
+                ) from None
+            continue
+        created.append(name)
+        yield
+
+
+def remove_other_links(root: str, names: Set[str]) -> Iterator[None]:
+    """Delete the sidecar's links that are not in `names`, yielding after each. This never raises."""
+    with contextlib.suppress(OSError):
+        for name in os.listdir(root):
+            if name not in names and is_our_link(root, name):
+                os.unlink(f"{root}/{name}")
+                yield
+
+
+# -- the status file -----------------------------------------------------------------------------------------------
+# What the pod has, what it lacks and why: names, versions and codes, never values.
+STATUS: Final = "..status.json"
+STATUS_TMP: Final = "..status.json_tmp"
+
+
+def write_status(root: str, status: Mapping[str, Any]) -> None:
+    """Replace the status file, also in the plain view. Raises OSError.
+
+    On a full volume, the old file is deleted first to free space, because a missing status is better than an outdated
+    one.
+    """
+    path = f"{root}/{STATUS}"
+    temporary = f"{root}/{STATUS_TMP}"
+    data = json.dumps(status).encode("ascii") + b"\n"
+    discard(temporary)
+    try:
+        write(temporary, data, 0o444)
+    except OSError as error:
+        if error.errno not in NO_SPACE_ERRNOS:
+            raise
+        discard(temporary)
+        discard(path)
+        discard(f"{root}/{PLAIN_VIEW}/{STATUS}")
+        write(temporary, data, 0o444)
+    os.rename(temporary, path)
+    if os.path.isdir(view := f"{root}/{PLAIN_VIEW}"):
+        os.link(path, temporary)
+        os.rename(temporary, f"{view}/{STATUS}")

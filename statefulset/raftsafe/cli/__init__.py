@@ -1,0 +1,18 @@
+"""The `safe` command: a client of the admin API.
+
+commands/       has a file for each family of commands
+input/          reads values and files
+advice/         looks up and prints the warnings about a write
+rollouts/       shows a rollout's progress, and runs a user's check of a paused canary
+moves/          plans and carries out `safe move`
+running/        gives a local program its secrets, for `safe run`
+usage/          finds unused secrets, and the pods that lose a deleted one
+audit/          verifies the chains of audit logs
+doctor/         diagnoses a store and its workloads; exposure/ tells from audit logs who had a value
+group.py        lists the commands; run.py turns a result or an error into an exit code
+parsing.py      keeps arguments out of errors; habits.py and spellings.py accept other spellings
+options.py      defines shared options, and creates the client; arguments.py has the shared parameter types
+printing.py     prints tables and errors; effects.py reports what a write did; history_columns.py words a history
+batches.py      sends the secrets of an apply; sealing.py encrypts values for Git
+backup_file.py  reads and writes backups; recovery.py handles their keys
+"""

@@ -1,0 +1,309 @@
+"""Warns of what only the API server knows about a secret: that a SafeSecret declares it, which pods request it,
+which still use the Kubernetes Secret of its name, and whether its service accounts exist.
+
+These lookups never fail a command. They are skipped if the store is not reached through the API server.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+from raftsafe.cli.advice import many_namespaces
+from raftsafe.client.advice import workload_notes
+from raftsafe.client.errors import ClientError, Tolerating
+from raftsafe.client.together import BackgroundCall
+from raftsafe.kube.errors import ForbiddenError, UnavailableError
+from raftsafe.model.api import routes
+from raftsafe.model.kube import kube_paths
+from raftsafe.terminal import output
+
+if TYPE_CHECKING:
+    from raftsafe.client.connection import Tunnel
+    from raftsafe.client.http import Client
+    from raftsafe.model.api.answers import Secret, Verdict
+    from raftsafe.model.api.answers_changes import AppliedSecret
+    from raftsafe.model.api.answers_cluster import Restored
+    from raftsafe.model.api.requests import Declared
+
+_TIMEOUT_SECONDS: Final = 5.0
+_GRACE_SECONDS: Final = 1.0
+"""How long a command waits after its write for a lookup that it has started before."""
+_ROTATION_SECONDS: Final = 30.0
+"""How long it waits for the users of a secret that rotates, which the user needs to know before a login ends."""
+_INJECTED: Final = "raftsafe.io/injected"
+_KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Pod")
+
+
+def warn_of_reverts(
+    client: Client, names: Collection[str], *, wrote_fields: bool = False, without_canary: Collection[str] = ()
+) -> None:
+    """Say what SafeSecrets will revert in these secrets, which the command has just changed.
+
+    `without_canary` are those that got a value without a canary, although their SafeSecret may ask for one.
+    """
+
+    def find(tunnel: Tunnel) -> Iterator[str]:
+        for name, resource in _safe_secrets(tunnel, set(names)):
+            from raftsafe.control.controller.safesecrets import drift  # slow to import
+
+            text = drift.forecast(resource, _read(client, name), wrote_fields)
+            if text:
+                yield f"warning: {text}"
+            if name in without_canary and (resource.get("spec") or {}).get("canary"):
+                yield (
+                    f"warning: this value goes to all pods untried: `canary: true` in the SafeSecret {name} does not "
+                    "apply to writes with `safe`, which must ask for a canary themselves"
+                )
+
+    _print_lookup(client, find, "a SafeSecret will revert this")
+
+
+def warn_of_readers(client: Client, grants: Mapping[str, Collection[str]]) -> None:
+    """Name the workloads to which these grants, by secret, give a secret that they never asked for."""
+
+    def find(tunnel: Tunnel) -> Iterator[str]:
+        from raftsafe.client.advice import unrequested  # slow to import
+
+        namespaces = {grant.partition("/")[0] for workloads in grants.values() for grant in workloads}
+        pods: Iterable[dict[str, Any]] | None
+        pods = many_namespaces.objects(tunnel, kube_paths.PODS, namespaces, labelSelector=_INJECTED)
+        if pods is None:
+            pods = (pod for namespace in namespaces for pod in _injected_pods(tunnel, namespace))
+        readers = (reader for pod in pods for reader in unrequested.readers([pod], tunnel.namespace))
+        for line in unrequested.describe(readers, grants):
+            yield f"warning: {line}; {unrequested.REMEDY}"
+
+    if any(grants.values()):
+        _print_lookup(client, find, "a workload gets a secret that it does not reference")
+
+
+def warn_of_restored_readers(client: Client, name: str) -> None:
+    """Like `warn_of_readers`, for a secret whose earlier grants apply again."""
+    if client.connection.tunnel is None:
+        return
+    with contextlib.suppress(ClientError):
+        stored = _read(client, name)
+        if stored:
+            warn_of_readers(client, {name: stored.grants})
+
+
+def warn_of_restore(client: Client, result: Restored) -> None:
+    """Give both warnings for the secrets and grants that the result of a restore lists."""
+    changed = {*result.restored_names, *result.replaced_names, *result.removed_names, *result.regranted_names}
+    warn_of_reverts(client, changed, wrote_fields=True)
+    warn_of_readers(client, {each.name: each.grants_added or () for each in result.changes if each.name in changed})
+
+
+def warn_of_accounts(client: Client, grants: Mapping[str, Collection[str]]) -> None:
+    """Warn of the new grants, by secret, to service accounts that do not exist."""
+    namespaces = {grant.partition("/")[0] for each in grants.values() for grant in each if "*" not in grant}
+
+    def find(tunnel: Tunnel) -> Iterator[object]:
+        accounts = _accounts_by_namespace(tunnel, namespaces)
+        for name, added in grants.items():
+            yield from workload_notes.about_accounts(name, added, accounts)
+
+    if namespaces:
+        _print_lookup(client, find, "the service accounts exist")
+
+
+def _accounts_by_namespace(tunnel: Tunnel, namespaces: set[str]) -> dict[str, set[str]]:
+    """Return the names of the service accounts in each of these namespaces in which the user may list them."""
+    accounts: dict[str, set[str]] = {}
+    everywhere = many_namespaces.objects(tunnel, kube_paths.SERVICE_ACCOUNTS, namespaces)
+    if everywhere is not None:
+        accounts = {namespace: set() for namespace in namespaces}
+        for each in everywhere:
+            accounts[each["metadata"]["namespace"]].add(each["metadata"]["name"])
+        return accounts
+    for namespace in sorted(namespaces):
+        with contextlib.suppress(ForbiddenError):
+            listed = tunnel.user.session.items(kube_paths.SERVICE_ACCOUNTS.within(namespace))
+            accounts[namespace] = {each["metadata"]["name"] for each in listed}
+    return accounts
+
+
+class SecretUsers:
+    """Finds the workloads that use Kubernetes Secrets. For the secret `name`, if given, it starts at once."""
+
+    def __init__(self, client: Client, name: str = "") -> None:
+        self._client = client
+        self._refused: list[str] = []
+        self._started: dict[str, BackgroundCall[dict[str, set[str]]]] = {}
+        """The lookup that runs during the write, by namespace."""
+        tunnel = client.connection.tunnel
+        if name and tunnel is not None:
+            namespace = name.partition("/")[0]
+            self._started[namespace] = BackgroundCall(lambda: self._find_after_token(tunnel, namespace))
+
+    def _find_after_token(self, tunnel: Tunnel, namespace: str) -> dict[str, set[str]]:
+        tunnel.token()  # the write may have to request it, and would open another connection beside these lists
+        return self._find(tunnel, {namespace}, is_rotation=False)
+
+    def _find(self, tunnel: Tunnel, namespaces: set[str], *, is_rotation: bool) -> dict[str, set[str]]:
+        """Return the workloads that use each Kubernetes Secret of these namespaces."""
+        return workload_notes.secret_users(self._list_objects(tunnel, namespaces, is_rotation=is_rotation))
+
+    def _list_objects(
+        self, tunnel: Tunnel, namespaces: set[str], *, is_rotation: bool
+    ) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yield each workload and pod with its kind, and remember the kinds that the user may not list."""
+        # Jobs and injected pods are many, and rarely add a user, so only a rotation waits for their lists.
+        kinds = (*_KINDS, "Job") if is_rotation else _KINDS
+        for kind in kinds:
+            resource = kube_paths.PODS if kind == "Pod" else kube_paths.workloads(kind)
+            query = {"resourceVersion": "0"}  # the API server then answers from its cache
+            if kind == "Pod" and not is_rotation:
+                query["labelSelector"] = f"!{_INJECTED}"
+            everywhere = many_namespaces.objects(tunnel, resource, namespaces, **query)
+            if everywhere is not None:
+                yield from ((kind, body) for body in everywhere)
+                continue
+            for namespace in sorted(namespaces):
+                try:
+                    for body in tunnel.user.session.items(resource.within(namespace), **query):
+                        yield kind, body
+                except ForbiddenError:
+                    self._refused.append(f"you may not read {resource.plural} in {namespace}")
+
+    def warn(self, secrets: Mapping[str, bool], *, is_rotation: bool) -> None:
+        """Name the users of these secrets, each given with whether it has an applier.
+
+        For a rotation, also say if the user's permissions may hide some.
+        """
+        question = f"a workload still uses the Kubernetes Secret {output.few(sorted(secrets), 5)}"
+
+        def find(tunnel: Tunnel) -> Iterator[object]:
+            namespaces = {name.partition("/")[0] for name in secrets}
+            # The early lookup has left out objects that a rotation needs.
+            early = set() if is_rotation else namespaces & self._started.keys()
+            users = self._find(tunnel, namespaces - early, is_rotation=is_rotation)
+            for namespace in early:
+                users |= self._started[namespace].result()
+            for name in sorted(secrets):
+                yield from workload_notes.about_secret_users(name, users.get(name, ()), has_applier=secrets[name])
+            if is_rotation and self._refused:
+                yield f"note: it is unknown whether {question}: {output.few(self._refused, 2)}"
+
+        has_applier = any(secrets.values())
+        if is_rotation and has_applier and self._client.connection.tunnel is None:
+            # Other lookups are skipped silently, but this rotation ends a login.
+            output.note(f"note: it is unknown whether {question}: the store is not reached through a kubeconfig")
+        elif secrets:
+            _print_lookup(self._client, find, question, self._seconds_to_wait(is_rotation=is_rotation))
+
+    def _seconds_to_wait(self, *, is_rotation: bool) -> float:
+        if is_rotation:
+            return _ROTATION_SECONDS
+        if self._started:
+            return _GRACE_SECONDS
+        return _TIMEOUT_SECONDS
+
+
+def warn_of_secret_users(client: Client, names: Collection[str], *, has_applier: bool) -> None:
+    """Name the workloads that will miss the rotations of these secrets, because they use the Kubernetes Secret."""
+    SecretUsers(client).warn(dict.fromkeys(names, has_applier), is_rotation=True)
+
+
+def note_not_requested(client: Client, workload: str, verdicts: Iterable[Verdict]) -> None:
+    """Name the granted secrets that none of a service account's injected pods requests."""
+    granted = [verdict.secret for verdict in verdicts if verdict.allowed]
+
+    def find(tunnel: Tunnel) -> Iterator[str]:
+        from raftsafe.model.kube import pods as specs  # slow to import
+
+        namespace, _, account = workload.partition("/")
+        pods = _injected_pods(tunnel, namespace, fieldSelector=kube_paths.by_account(account))
+        names = granted
+        has_sidecar = False
+        for pod in pods:
+            sidecars = specs.requests(pod, tunnel.namespace)
+            if not sidecars:
+                continue
+            names = [name for name in names if not specs.mode_for(sidecars, name)]
+            has_sidecar = True
+        if has_sidecar and names:
+            yield f"note: no pod of {workload} requests {output.few(names, 5)}; see their raftsafe.io/secrets"
+
+    if granted:
+        _print_lookup(client, find, "its pods request these secrets")
+
+
+def _print_lookup(
+    client: Client, find: Callable[[Tunnel], Iterable[object]], question: str, seconds: float = _TIMEOUT_SECONDS
+) -> None:
+    """Print the lines that `find` yields in time. If it does not finish, say that the `question` is open."""
+    tunnel = client.connection.tunnel
+    if tunnel is None:
+        return
+    lines: list[str] = []
+
+    def collect() -> str:
+        """Return why the lookup failed, or "". The lines found until then are kept."""
+        try:
+            lines.extend(str(line) for line in find(tunnel))
+        except (ClientError, UnavailableError) as error:
+            return str(error)
+        return ""
+
+    failure = BackgroundCall(collect).result_by(time.monotonic() + seconds, "the lookup timed out")
+    for line in tuple(lines):  # a copy, because a lookup that has timed out may still add some
+        output.note(line)
+    if failure:
+        output.note(f"note: it is unknown whether {question}: {failure}")
+
+
+def _safe_secrets(tunnel: Tunnel, names: set[str]) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the name and the SafeSecret of each of these secrets that has one which the user may read."""
+    session = tunnel.user.session
+    namespaces = {name.partition("/")[0] for name in names}
+    everywhere = many_namespaces.objects(tunnel, kube_paths.SAFE_SECRETS, namespaces)
+    if everywhere is not None:
+        by_name = {f"{each['metadata']['namespace']}/{each['metadata']['name']}": each for each in everywhere}
+        yield from ((name, by_name[name]) for name in sorted(names & by_name.keys()))
+        return
+    for namespace in sorted(namespaces):
+        path = kube_paths.SAFE_SECRETS.within(namespace)
+        wanted = [name.partition("/")[2] for name in names if name.startswith(f"{namespace}/")]
+        with contextlib.suppress(ForbiddenError):
+            # One request either way: several are listed, and a single one is read by name.
+            resources: Iterable[dict[str, Any] | None]
+            if len(wanted) > 1:
+                resources = session.items(path)
+            else:
+                only_path = kube_paths.below(path, wanted[0])
+                resources = [session.get(only_path)]
+            for resource in resources:
+                if not resource:
+                    continue
+                name = f"{namespace}/{resource['metadata']['name']}"
+                if name in names:
+                    yield name, resource
+
+
+def _injected_pods(tunnel: Tunnel, namespace: str, **query: str) -> Iterator[dict[str, Any]]:
+    """Yield the injected pods of a namespace, or of all for `*`, if the user may list them."""
+    path = kube_paths.PODS.matching(namespace)
+    with contextlib.suppress(ForbiddenError):
+        yield from tunnel.user.session.items(path, labelSelector=_INJECTED, **query)
+
+
+def _read(client: Client, name: str) -> Secret | None:
+    with Tolerating("not_found"):
+        return client.get(routes.GET_SECRET, name).data
+    return None
+
+
+# Released names, which raftsafe itself no longer uses.
+def warn_of_applied(client: Client, declared: Iterable[Declared], applied: Iterable[AppliedSecret]) -> None:
+    """Give both warnings for the secrets that `safe apply` has changed."""
+    declared = list(declared)
+    applied = list(applied)
+    changed = {secret.name for secret in applied if secret.result != "unchanged"}
+    updated = {secret.name for secret in applied if secret.result == "updated"}
+    untried = {secret.name for secret in declared if secret.name in updated and not secret.canary}
+    warn_of_reverts(client, changed, wrote_fields=True, without_canary=untried)
+    warn_of_readers(client, {secret.name: secret.grants or () for secret in declared if secret.name in changed})

@@ -1,0 +1,89 @@
+"""Names the ways in which a held pod gets work although it is not Ready, or leaves clients without a pod. Pure.
+
+A hold only keeps a pod out of the ready endpoints of its Services. A load balancer that leaves no mark on the pod or a
+Service cannot be seen, and neither can a web server that also takes work from a queue.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from raftsafe.model.kube import labels, rolling_update
+from raftsafe.model.kube.documents import Document
+
+_GKE_GATE: Final = "cloud.google.com/load-balancer-neg-ready"
+"""GKE adds this readiness gate to the pods, so their template does not have it."""
+_GKE_GROUPS: Final = "cloud.google.com/neg-status"
+"""A Service has this annotation while a load balancer can address its pods directly."""
+_LATTICE_GATE_PREFIX: Final = "application-networking.k8s.aws/"
+_FAILS: Final = "can fail requests despite its hold"
+_OWN_CHECK: Final = (
+    "{fails}: {balancer} ignores readiness, and uses its own health check; point that at the path of "
+    "`raftsafe.io/verify` with {policy}, or put a proxy such as an Ingress controller in between"
+)
+_GKE: Final = _OWN_CHECK.format(
+    fails=_FAILS, balancer="GKE's container-native load balancer", policy="a BackendConfig or a HealthCheckPolicy"
+)
+_LATTICE: Final = _OWN_CHECK.format(
+    fails=_FAILS, balancer="the load balancer of Amazon VPC Lattice", policy="a TargetGroupPolicy"
+)
+_NO_SERVICE: Final = (
+    "can fail requests or jobs despite its hold: no Service selects it, and a held pod still takes work from a queue; "
+    "let it take work only once its check has passed, or leave `raftsafe.io/verify` to a web server that shares the "
+    "secret"
+)
+_HOST_PORT: Final = (
+    f"{_FAILS}: a held pod answers on its node's port; let clients and load balancers use a Service instead"
+)
+
+
+def describe(pod: Document, kind: str, workload: Document | None, services: Sequence[Document] | None) -> Iterator[str]:
+    """Yield each warning about the workload of a pod that holds, as a sentence that lacks its subject.
+
+    `services` are those of its namespace. They and the `workload` are None if the user may not read them.
+    """
+    spec = pod["spec"]
+    selecting = [service for service in services or () if _selects(service, pod)]
+    gates = [gate.get("conditionType", "") for gate in spec.get("readinessGates") or ()]
+    has_gke_groups = any(_GKE_GROUPS in (service["metadata"].get("annotations") or {}) for service in selecting)
+    if _GKE_GATE in gates or has_gke_groups:
+        yield _GKE
+    if any(gate.startswith(_LATTICE_GATE_PREFIX) for gate in gates):
+        yield _LATTICE
+    if _listens_on_node(spec):
+        yield _HOST_PORT
+    elif services is not None and not selecting:
+        yield _NO_SERVICE
+    for service in selecting:
+        yield from _describe_service(service, kind, workload)
+
+
+def _describe_service(service: Document, kind: str, workload: Document | None) -> Iterator[str]:
+    name = f"the Service {service['metadata']['name']}"
+    if service["spec"].get("publishNotReadyAddresses"):
+        yield (
+            f"{_FAILS}: {name} sends requests to pods that are not Ready; remove its `publishNotReadyAddresses`, or "
+            "let clients use another Service"
+        )
+    if service["spec"].get("internalTrafficPolicy") == "Local" and not _keeps_pod_on_each_node(kind, workload):
+        remedy = "set `internalTrafficPolicy: Cluster`"
+        if kind == "DaemonSet":
+            remedy += ", or give the rolling update `maxSurge: 1` and `maxUnavailable: 0`"
+        yield f"{_FAILS}: {name} uses only a client's own node, where the held pod can replace the only one; {remedy}"
+
+
+def _selects(service: Document, pod: Document) -> bool:
+    """Unlike other selectors, a Service's empty one selects nothing."""
+    selector = service["spec"].get("selector")
+    return bool(selector) and labels.selects({"matchLabels": selector}, pod["metadata"].get("labels") or {})
+
+
+def _listens_on_node(spec: Document) -> bool:
+    ports = (port for container in spec.get("containers") or () for port in container.get("ports") or ())
+    return bool(spec.get("hostNetwork")) or any(port.get("hostPort") for port in ports)
+
+
+def _keeps_pod_on_each_node(kind: str, workload: Document | None) -> bool:
+    """A canary adds its held pod if the rolling update may stop none before a new one is Ready."""
+    return workload is not None and not rolling_update.first_step(kind, workload).stopped

@@ -1,0 +1,89 @@
+"""Helpers that several commands use to read and show the answers of the admin API."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
+
+from msgspec import Struct
+
+from raftsafe.cli import effects, printing
+from raftsafe.client.decoding import to_json
+from raftsafe.client.errors import ClientError
+from raftsafe.model.api import routes
+from raftsafe.model.api.answers import Secret, Version
+from raftsafe.model.api.answers_changes import Change
+from raftsafe.terminal import output
+
+if TYPE_CHECKING:
+    from raftsafe.client.http import Client
+    from raftsafe.client.retries import Failure
+
+CANARY_WAVES = "one pod gets it first, then a quarter, then all"
+"""How a canary proceeds, for messages."""
+NO_QUORUM_HINT = "nothing was changed; this works again when a majority of nodes is back"
+"""The hint for a failed read that precedes a write."""
+
+
+def note_canary_skipped(names: str) -> None:
+    """Report that a requested canary was skipped, because these secrets had no earlier value."""
+    output.note(f"note: no canary: there is no earlier value of {names} to return to, so pods get it untested")
+
+
+def note_pruned(names: str) -> None:
+    """Report that the store removed older versions of these secrets to stay within a quota."""
+    from raftsafe.client.advice import setting_notes  # slow to import
+
+    output.note(f"note: {setting_notes.describe_pruned(names)}")
+
+
+def show(answer: Struct, as_json: bool, text: str, **more: object) -> None:
+    """Print a response in the requested format: JSON with the keys of `more` added, its name for `-o name`, or `text`.
+
+    With `text` or the name, it also reports how a change affected a canary or a rotation in progress.
+    """
+    if as_json:
+        output.say_json(to_json(answer) | more)
+    else:
+        output.advise(to_json(answer)["name"] if printing.only_names() else text)
+        if isinstance(answer, Change):
+            effects.note(answer)
+
+
+def note_stale(stale: bool, what: str = "answer") -> None:
+    """Warn that the output may be out of date, if the node marked its response as stale."""
+    if stale:
+        output.note(f"note: this node has no quorum or is lagging; the {what} may be out of date")
+
+
+def note_failures(failures: Iterable[Failure]) -> None:
+    """Report each server that did not respond, with the reason."""
+    for failure in failures:
+        output.note(f"{failure.server} did not respond: {failure.message}")
+
+
+def describe_fields(record: Secret | Version) -> str:
+    """List the names and sizes of the fields of a secret or of one version."""
+    return ", ".join(f"{field.name} ({output.size(field.size)})" for field in record.fields)
+
+
+def read_before_change(client: Client, name: str) -> Secret:
+    """Read a secret's metadata before changing it. Raises ClientError, with a hint that suits a write.
+
+    The read is `patient`: like the change itself, it is retried until the timeout even if no server is reachable.
+    """
+    try:
+        return client.get(routes.GET_SECRET, name, patient=True).data
+    except ClientError as error:
+        if error.code == "no_quorum":  # the node's own hint is meant for reads
+            error.hint = NO_QUORUM_HINT
+        raise
+
+
+def grant_matches(grant: str, workload: str) -> bool:
+    """Return whether a grant matches a workload. Both are NAMESPACE/SERVICEACCOUNT, and `*` in a grant matches any."""
+    return all(granted in ("*", actual) for granted, actual in zip(grant.split("/"), workload.split("/"), strict=True))
+
+
+def is_granted(grants: Sequence[str], workload: str) -> bool:
+    return any(grant_matches(grant, workload) for grant in grants)

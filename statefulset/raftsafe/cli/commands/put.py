@@ -1,0 +1,369 @@
+"""`safe put` and `safe patch`: write one secret, or some of its fields.
+
+`change` is the attributes that the options set or clear, such as the validity window and the rotation settings.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+from msgspec.structs import replace
+
+from raftsafe.cli import answers, arguments, effects, options, parsing
+from raftsafe.cli.advice import write_warnings
+from raftsafe.cli.advice.write_report import Report
+from raftsafe.cli.input import times
+from raftsafe.cli.input.fields import (
+    NAMING_OPTIONS,
+    VALUE_SECTIONS,
+    FieldValues,
+    Sources,
+    describe_sizes,
+    source_options,
+)
+from raftsafe.client import attributes, pattern_level
+from raftsafe.client.advice.write import Write
+from raftsafe.client.errors import REFUSED, ClientError, Tolerating, usage
+from raftsafe.model.api import requests, routes
+from raftsafe.model.api.answers import Secret
+from raftsafe.model.api.answers_changes import Written
+from raftsafe.model.attributes import Attributes
+from raftsafe.sidecar.wire import names
+from raftsafe.terminal import output
+
+if TYPE_CHECKING:
+    from raftsafe.client.http import Client
+
+_Body = TypeVar("_Body", requests.Put, requests.Patch)
+
+MAX_NAMES_SHOWN = 5
+"""The number of workloads that one message names."""
+
+
+def _read_if_visible(client: Client, name: str) -> Secret | None:
+    """Return the stored secret; None if it does not exist, or if the user may write but not read. Raises
+    ClientError.
+    """
+    with Tolerating("forbidden", "not_found"):
+        return answers.read_before_change(client, name)
+    return None
+
+
+def _require_grants_kept(name: str, stored: Secret | None, grants: Sequence[str]) -> None:
+    """Raise ClientError if replacing the secret's grants with these would revoke it from a workload.
+
+    A user who adds one workload with --for and forgets the others would otherwise remove the secret from their pods.
+    Only `safe revoke` removes grants.
+    """
+    current_grants = stored.grants if stored is not None and not stored.deleted else ()
+    lost = [old for old in current_grants if not any(answers.grant_matches(new, old) for new in grants)]
+    if lost:
+        hint = "nothing was sent; list them with --for too, or omit --for and use `safe grant` or `safe revoke`"
+        raise usage(f"{name} would be revoked from {output.few(lost, MAX_NAMES_SHOWN)}", hint)
+
+
+def _check_canary_options(*, canary: bool, pause: bool, no_canary: bool) -> None:
+    if canary and no_canary:
+        raise usage("--canary and --no-canary cannot be combined", "choose one of the two; nothing was sent")
+    if pause and not canary:
+        raise usage("only a canary can be paused", "add --canary; nothing was sent")
+
+
+def _require_field_name(stored: Secret | None, sources: dict[str, Any]) -> None:
+    """Raise ClientError if a patch names no field, although the secret has no field `value`.
+
+    Otherwise the new value would be added beside the one that it was meant to replace.
+    """
+    if stored is None or any(sources[option] for option in NAMING_OPTIONS):
+        return
+    fields = [field.name for field in stored.fields]
+    if names.PLAIN_FIELD not in fields:
+        raise usage(f"{stored.name} has the fields {', '.join(fields)}", "select one with --field; nothing was sent")
+
+
+def _will_be_tried(stored: Secret | None, change: Attributes, *, canary: bool, no_canary: bool) -> bool:
+    """Return whether a value that has not been typed yet is going to get a canary."""
+    if canary:
+        return True
+    return stored is not None and bool(change.over(stored).always_canary) and not no_canary
+
+
+def _send(client: Client, route: routes.Route[_Body, Any, Written], name: str, body: _Body) -> Written:
+    """Send a write. A node that does not know `no_canary` has no secret that needs it, and an emergency cannot wait."""
+    try:
+        return client.send(route, name, body)
+    except ClientError as error:
+        if not (body.no_canary and error.is_unknown_key):
+            raise
+    return client.send(route, name, replace(body, no_canary=False))
+
+
+def _note_canary(client: Client, report: Report, write: Write, answer: Written, *, with_plan: bool) -> None:
+    """Report how the canary of a write proceeds, or that it was skipped because the secret was new or deleted.
+
+    Nodes before 0.3.0 do not report `untried`, so that is also inferred from the version and the secret.
+    """
+    name = write.name
+    if answer.nothing_to_try:
+        output.note(f"note: no canary: the value of {name} is the same as before, so there is nothing to try")
+    elif answer.untried or answer.version == 1 or _was_revived_untried(client, write):
+        answers.note_canary_skipped(name)
+    else:
+        from raftsafe.cli.advice import canary_notes  # slow to import, and only a canary needs it
+
+        consumers = write_warnings.consumers_after(report.listings.get(name), write.request, write.grants)
+        canary_notes.note_put(client, name, with_plan=with_plan, consumers=consumers, version=answer.version)
+
+
+def _was_revived_untried(client: Client, write: Write) -> bool:
+    """Return whether the write has brought a deleted secret back, and the store has started no canary for it."""
+    if write.stored is None or not write.stored.deleted:
+        return False
+    revived = write_warnings.read_for_put(client, write.name, canary=False)
+    return revived is not None and revived.canary is None
+
+
+@click.command("put", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
+@options.secret_argument
+@source_options
+@options.grants_option("Grant it to this workload. Repeatable: list every workload. Default: the grants are unchanged.")
+@click.option(
+    "--if-version",
+    type=click.IntRange(min=0),
+    metavar="N",
+    help="Only if the current version is N; 0: only if it does not exist yet.",
+)
+@times.attribute_options
+@click.option("--keep-window", is_flag=True, help="Keep the bounds of the validity window that are not given.")
+@options.canary_option
+@options.no_canary_option
+@options.pause_option
+@options.name_json_and_timeout
+def put(
+    name: str,
+    grants: tuple[str, ...],
+    if_version: int | None,
+    change: Attributes,
+    keep_window: bool,
+    canary: bool,
+    as_json: bool,
+    timeout: float,
+    pause: bool = False,
+    no_canary: bool = False,
+    **sources: Any,
+) -> None:
+    """Create a secret, or replace all its fields with a new version.
+
+    At a terminal, it prompts twice for the value without showing it. Otherwise the value is standard input, byte for
+    byte (a trailing newline is kept), or comes from files or a pattern. It is never an argument. Do not type a real
+    value after `echo` or `printf` either: the shell keeps that line in its history.
+
+    \b
+      safe put payments/db --for payments/api            prompts
+      safe put payments/db --always-canary               one pod tries this and every later value first
+      safe put payments/db < password.txt
+      safe put payments/db --generate                    32 random letters and digits
+      safe put web/cookie --generate key=bytes:32 --rotate-every 30d --overlap 1h
+      safe put web/tls --from-file tls.crt=c.pem --from-file tls.key=k.pem --for web/nginx --expires 90d
+      safe put web/env --from-env-file .env              one field for each line
+
+    Without --not-before and --expires the new version is always valid; --keep-window keeps the previous validity
+    window. An empty value is refused without --allow-empty, because it usually comes from a command that failed.
+    Connected pods that are granted the secret get it moments after this command returns, unless it waits for a canary,
+    an applier or --not-before. To wait for them, run `safe rollout status NAME --wait`.
+    """
+    _check_canary_options(canary=canary, pause=pause, no_canary=no_canary)
+    # Create the client before the prompt, so that nobody types a value and then learns that a setting is missing.
+    client = click.get_current_context().with_resource(options.client(timeout))
+    stored = _read_if_visible(client, name) if grants else None
+    _require_grants_kept(name, stored, grants)
+    # Only a replaced value can be missed by workloads, so a new secret starts no search for them.
+    is_new = if_version == 0 or (grants and stored is None)
+    report = Report(client, "" if is_new else name)
+
+    @functools.cache
+    def read_once() -> Secret | None:
+        """Return the secret for the warnings, with at most one more request."""
+        if stored is not None:
+            return stored
+        if grants and not canary:
+            return None  # the read above found nothing; only a canary reads again, to warn of a mistyped name
+        return write_warnings.read_for_put(client, name, canary=canary, if_version=if_version)
+
+    named = _named_fields(sources)
+    if named:  # warn before the prompt, where the user can still stop
+        is_tried = _will_be_tried(read_once(), change, canary=canary, no_canary=no_canary)
+        report.check_fields(read_once(), named, canary=is_tried, pause=pause)
+    elif canary:
+        read_once()  # it warns if the name is new
+    values = FieldValues(Sources(**sources), in_store=attributes.rotates(change))
+    body = requests.Put(
+        fields=values.data,
+        grants=tuple(dict.fromkeys(grants)) or None,
+        if_version=if_version,
+        keep_window=keep_window,
+        canary=canary,
+        pause=pause,
+        no_canary=no_canary,
+        **attributes.with_patterns(change, values.patterns, canary).given(),
+    )
+    pattern_level.check(client, name, body.patterns)
+    write = Write(name, body, read_once(), values.given_patterns, allows_empty=sources["allow_empty"])
+    report.before([write])
+    answer = _send(client, routes.PUT_SECRET, name, body)
+    times.note_resolved(name)
+    report.after([(write, answer)])
+    values.show(answer, f"{effects.describe_outcome(answer)} ({values.summary})", as_json)
+    if write.is_tried(answer) and not answer.undone:
+        _note_canary(client, report, write, answer, with_plan=not as_json)
+    if answer.version == 1 and not grants and not as_json:
+        output.note(f"no workload gets it yet; next: safe grant {name} NAMESPACE/SERVICEACCOUNT")
+
+
+@click.command("patch", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
+@options.secret_argument
+@source_options
+@click.option("--remove", multiple=True, metavar="FIELD", help="Remove this field. Repeatable.")
+@options.if_version_option
+@times.attribute_options
+@options.canary_option
+@options.no_canary_option
+@options.pause_option
+@options.name_json_and_timeout
+def patch(
+    name: str,
+    remove: tuple[str, ...],
+    if_version: int | None,
+    change: Attributes,
+    as_json: bool,
+    timeout: float,
+    canary: bool = False,
+    pause: bool = False,
+    no_canary: bool = False,
+    **sources: Any,
+) -> None:
+    """Change or remove single fields of a secret without sending the others, or change its validity window.
+
+    \b
+      safe patch payments/db --field password --generate
+      safe patch payments/db --field password --canary
+      safe patch payments/db --always-canary
+      safe patch payments/db --field user < user.txt
+      safe patch payments/db --remove old-password --expires never
+
+    Values come from the same sources as for `safe put`. Concurrent changes by others are not lost. Changing only the
+    validity window creates no new version. With --rotate-every or --overlap, a field of --generate keeps the value
+    that it has until its first rotation.
+    """
+    _check_canary_options(canary=canary, pause=pause, no_canary=no_canary)
+    client = click.get_current_context().with_resource(options.client(timeout))
+    # Without any option, the command reads a value from the prompt or from standard input, as `put` does.
+    takes_values = any(sources.values()) or not (remove or change.given())
+    # With rotation settings, the store generates the values of --generate. Otherwise this command does.
+    in_store = attributes.rotates(change) and bool(sources["generate"] or sources["generate_default"])
+    changes_fields = takes_values or bool(remove)
+    report = Report(client, name if changes_fields else "")
+    # These patches are refused below if they do not fit the stored fields.
+    is_checked = takes_values or attributes.rotates(change)
+    stored = _read_for_patch(client, name, in_store=in_store, is_checked=is_checked)
+    values = None
+    if takes_values:
+        _require_field_name(stored, sources)
+        named = _named_fields(sources)
+        if named:  # warn before the prompt, where the user can still stop
+            is_tried = _will_be_tried(stored, change, canary=canary, no_canary=no_canary)
+            report.check_fields(stored, named, canary=is_tried, pause=pause)
+        values = FieldValues(Sources(**sources), in_store=in_store)
+    if stored is not None and values is not None and in_store:
+        kept_patterns = {field: pattern for field, pattern in stored.patterns.items() if field not in remove}
+        change = attributes.with_patterns(change, kept_patterns | values.patterns, canary)
+        if not pause and _keeps_all_values(stored, values, remove):
+            canary = False  # there is nothing to try before the first rotation
+    elif stored is not None:
+        _require_generated_field(name, stored, change)
+
+    body = _build_patch(values, remove, if_version, change, canary=canary, pause=pause)
+    body = replace(body, no_canary=no_canary)
+    pattern_level.check(client, name, body.patterns)
+    generated = values.given_patterns if values else {}
+    write = Write(name, body, stored, generated, allows_empty=sources["allow_empty"])
+    report.before([write])
+    answer = _send(client, routes.PATCH_SECRET, name, body)
+    times.note_resolved(name)
+    report.after([(write, answer)])
+    text = f"{effects.describe_outcome(answer)} ({_describe_patch(values, remove, change)})"
+    if values is not None:
+        values.show(answer, text, as_json)
+    else:
+        answers.show(answer, as_json, text)
+    _note_patch_on_trial(client, report, write, answer, with_plan=not as_json)
+
+
+def _keeps_all_values(stored: Secret, values: FieldValues, remove: Sequence[str]) -> bool:
+    """Return whether a patch only gives patterns to fields that exist."""
+    existing = {field.name for field in stored.fields}
+    return not values.data and not remove and existing.issuperset(values.patterns)
+
+
+def _read_for_patch(client: Client, name: str, *, in_store: bool, is_checked: bool) -> Secret | None:
+    """Return the secret, or None if unknown. Raises ClientError unless only warnings depend on it."""
+    if in_store:  # the request replaces all patterns, so the others must be known
+        return answers.read_before_change(client, name)
+    if is_checked:
+        return _read_if_visible(client, name)
+    return write_warnings.read_for_put(client, name, canary=False)
+
+
+def _note_patch_on_trial(client: Client, report: Report, write: Write, answer: Written, *, with_plan: bool) -> None:
+    """Warn as a put does, if the patched fields are now on trial."""
+    has_joined = answer.in_progress and answer.in_progress.canary == "joined"
+    if write.request.fields and (write.is_tried(answer) or has_joined) and not answer.undone:
+        _note_canary(client, report, write, answer, with_plan=with_plan and not has_joined)
+
+
+def _named_fields(sources: dict[str, Any]) -> dict[str, None]:
+    """Return the fields of --field, with unknown sizes, if no other option names any."""
+    used_options = [option for option in NAMING_OPTIONS if sources[option]]
+    if used_options != ["fields"]:
+        return {}
+    # An invalid name may be a misplaced value, which no warning may quote.
+    return {field: None for field in sources["fields"] if names.is_field(field)}
+
+
+def _require_generated_field(name: str, stored: Secret, change: Attributes) -> None:
+    """Raise ClientError if the patch sets a rotation for a secret in which the store generates no field."""
+    if not stored.patterns and (change.overlap or change.rotate_every):
+        hint = "add --generate FIELD=PATTERN; an existing field keeps its value until its first rotation"
+        raise ClientError(f"{name} has no generated field to rotate", code="invalid", exit_code=REFUSED, hint=hint)
+
+
+def _build_patch(
+    values: FieldValues | None,
+    remove: Sequence[str],
+    if_version: int | None,
+    change: Attributes,
+    *,
+    canary: bool,
+    pause: bool,
+) -> requests.Patch:
+    """Build the request, in which a field with the value None is removed. Raises ClientError for a bad --remove."""
+    written = {} if values is None else values.data
+    if not all(map(names.is_field, remove)):
+        raise usage("--remove does not name a field", arguments.FIELD_NAME_RULE)
+    if set(remove) & set(written):
+        raise usage("a field is both set and removed", "choose one of the two")
+    fields: dict[str, bytes | None] = {**written, **dict.fromkeys(remove)}
+    return requests.Patch(fields=fields, if_version=if_version, canary=canary, pause=pause, **change.given())
+
+
+def _describe_patch(values: FieldValues | None, remove: Sequence[str], change: Attributes) -> str:
+    """Summarize a patch: the sizes of the written fields, the removed fields and the changed attributes."""
+    parts = []
+    if values is not None and values.data:
+        parts.append(describe_sizes(values.data))
+    if remove:
+        parts.append(f"without {', '.join(remove)}")
+    return "; ".join([*parts, *attributes.changes(change)])

@@ -1,0 +1,122 @@
+"""`safe rotate`: rotate the fields that the store generates."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from raftsafe.cli import answers, options, parsing
+from raftsafe.cli.advice import cluster_notes, rotation_warnings, write_warnings
+from raftsafe.client.errors import ClientError, usage
+from raftsafe.model.api import requests, routes
+from raftsafe.model.api.answers import Secret
+from raftsafe.model.api.answers_changes import Written
+from raftsafe.terminal import output
+
+if TYPE_CHECKING:
+    from raftsafe.client.http import Client
+
+
+def _read_after_rotation(client: Client, name: str) -> Secret | None:
+    """Return the secret, or None if it cannot be read: the rotation itself succeeded."""
+    try:
+        return client.get(routes.GET_SECRET, name).data
+    except ClientError:
+        return None
+
+
+def _is_rotating(secret: Secret | None) -> bool:
+    """Return whether a rotation is known to be in progress.
+
+    A rotation is also in progress while it is `applying`: it waits for the workload that installs the new value in an
+    external system.
+    """
+    return bool(secret and secret.rotation and (secret.rotation.step != "idle" or secret.applying))
+
+
+def _note_kept_fields(name: str, secret: Secret | None) -> None:
+    """Name the fields that --now did not replace, because they may be compromised too."""
+    remedy = f"to replace one: safe patch {name} --field FIELD"
+    if secret is None:
+        output.note(f"note: any fields that the store does not generate were kept; {remedy}")
+    elif kept := sorted({field.name for field in secret.fields} - secret.patterns.keys() - secret.companions):
+        output.note(f"note: fields that the store does not generate were kept: {', '.join(kept)}; {remedy}")
+
+
+def _note_kept_version(answer: Written, secret: Secret | None) -> None:
+    """Point out that --now has replaced nothing for the pods outside a canary."""
+    report = answer.in_progress
+    canary = secret.canary if secret else None
+    if report and report.canary == "continued" and not report.settled_version and canary and not canary.absent:
+        output.note(
+            f"note: pods outside the canary have version {canary.before}, whose fields the store does not generate, "
+            f"so all were kept until the canary passes; follow it: safe rollout status {answer.name} --wait"
+        )
+
+
+def _has_skipped_applier(answer: Written) -> bool:
+    """Return whether --force has released a version. During a canary, it can do nothing else."""
+    return bool(answer.in_progress and (answer.in_progress.applier == "finished" or answer.in_progress.canary))
+
+
+@parsing.command()
+@options.secret_argument
+@click.option(
+    "--force", is_flag=True, help="Stop waiting for the applier, or for the pods that block the current step."
+)
+@click.option("--now", is_flag=True, help="Replace the next, current and previous values at once, without a canary.")
+@click.option("--canary", is_flag=True, hidden=True)
+@options.name_json_and_timeout
+def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeout: float) -> None:
+    """Rotate the generated fields of a secret, as its schedule would.
+
+    \b
+      safe put web/cookie --generate key=bytes:32 --rotate-every 30d --overlap 1h
+      safe rotate web/cookie
+      safe rotate web/cookie --now       the value is compromised
+
+    With overlap, the store takes the further steps as pods confirm them, and `safe get` shows the progress. After
+    --force, the pods that were not waited for may reject their peers. After --now, each pod may do so, or fail to log
+    in, until it has loaded the new value. --now still waits for an applier, and the old value is valid until then.
+    """
+    # The option exists only to explain what to use instead.
+    if canary:
+        hint = (
+            f"`safe put {name} --canary` tests a new value on a few pods first; rotations use a canary if the secret "
+            "was put with --generate and --canary, or its SafeSecret has `canary: true`"
+        )
+        raise usage("rotate has no option --canary", hint)
+    if force and now:
+        raise usage("--force and --now cannot be combined", "--now does not wait for any pod")
+    with options.client(timeout) as client:
+        consumers = None if now or force else write_warnings.warn_of_rotation(client, name)
+        answer = client.send(routes.ROTATE, name, requests.Rotate(force=force, now=now))
+        cluster_notes.warn_of_reverts(client, [name])
+        secret = _read_after_rotation(client, name)
+        _report(name, answer, secret, force=force, now=now, as_json=as_json)
+        if secret is not None and secret.applier:
+            rotation_warnings.warn_of_logins(client, name)
+        cluster_notes.warn_of_secret_users(client, [name], has_applier=bool(secret and secret.applier))
+        if secret is not None and secret.tries_rotations and not now:
+            from raftsafe.cli.advice import canary_notes  # slow to import, and only a canary needs it
+
+            canary_notes.note_put(client, name, with_plan=False, consumers=consumers)
+
+
+def _report(name: str, answer: Written, secret: Secret | None, *, force: bool, now: bool, as_json: bool) -> None:
+    """Print the result of a rotation, and what follows from it."""
+    answers.show(answer, as_json, f"{answer.name} is at version {answer.version}")
+    if force and not as_json and _has_skipped_applier(answer):
+        output.note(f"warning: {name} no longer waits for its applier, so logins may be rejected until that works")
+    elif force and not as_json and secret is not None and secret.applier:
+        output.note("warning: the logins of the pods that were not waited for fail once their value is retired")
+    if answer.pruned:
+        answers.note_pruned(name)
+    elif now and not as_json:
+        output.note("the old values remain in its history")
+    if now:
+        _note_kept_fields(name, secret)
+        _note_kept_version(answer, secret)
+    elif _is_rotating(secret) and not as_json:
+        output.note(f"follow the rotation: safe get {name}")

@@ -1,0 +1,211 @@
+"""`safe seal`: print a SafeSecret manifest whose values only the store can decrypt. No value is sent anywhere."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import click
+from msgspec.structs import replace
+
+from raftsafe.cli import arguments, options, parsing, spellings
+from raftsafe.cli.advice import emptied_fields, rotation_warnings
+from raftsafe.cli.input import files, times
+from raftsafe.cli.input.fields import VALUE_SECTIONS, FieldValues, Sources, source_options
+from raftsafe.cli.sealing import public_key, seal
+from raftsafe.client import accounts, attributes
+from raftsafe.client.errors import usage
+from raftsafe.model.api import routes
+from raftsafe.model.attributes import Attributes
+from raftsafe.terminal import output
+
+DELETION_POLICIES = ("Delete", "Retain")
+MAX_ANNOTATIONS_BYTES = 256 << 10
+"""The limit for the annotations of an object. `kubectl apply` copies the manifest into one, except with
+--server-side.
+"""
+_ANY_NAMESPACE = "default"
+"""Stands in for the namespace of a SafeSecret while the name of a service account is validated."""
+
+
+def manifest(
+    name: str,
+    sealed: dict[str, str],
+    grants: tuple[str, ...],
+    change: Attributes,
+    policy: str,
+    canary: bool = False,
+    pause: bool = False,
+) -> dict[str, Any]:
+    """Build the SafeSecret resource (raftsafe.io/v1alpha1, see statefulset/base/crd.yaml).
+
+    `sealed` is the encrypted value of each field, `change` has the attributes such as the expiry, and `policy` is the
+    deletionPolicy. Without one, the manifest has none, so that as a patch it keeps that of its base.
+    """
+    namespace, _, short_name = name.partition("/")
+    spec: dict[str, Any] = {"sealed": sealed} if sealed else {}
+    if grants:
+        spec["grants"] = list(dict.fromkeys(grants))
+    if canary:
+        spec["canary"] = True
+    if pause:
+        spec["pause"] = True
+    if change.removes_always_canary:
+        spec["alwaysCanary"] = False
+    spec |= attributes.to_spec(change)
+    if policy:
+        spec["deletionPolicy"] = policy
+    return {
+        "apiVersion": "raftsafe.io/v1alpha1",
+        "kind": "SafeSecret",
+        "metadata": {"name": short_name, "namespace": namespace},
+        "spec": spec,
+    }
+
+
+class _Grant(arguments.Workload):
+    """A grant that may omit its namespace. It is written as given, because a CRD before 0.10.0 needs the namespace."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        super().convert(accounts.qualified(str(value), _ANY_NAMESPACE), param, ctx)
+        return str(value)
+
+
+def _check_applier(_ctx: click.Context, _param: click.Parameter, text: str | None) -> str | None:
+    if text is None or text == times.NEVER:
+        return None
+    try:
+        times.parse_attribute("applier", accounts.qualified(text, _ANY_NAMESPACE), 0)
+    except ValueError:
+        raise click.BadParameter("expected NAMESPACE/SERVICEACCOUNT, SERVICEACCOUNT, or never") from None
+    return text
+
+
+@click.command("seal", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
+@click.argument("name", type=arguments.SECRET, metavar="NAMESPACE/NAME", required=False)
+@source_options
+@click.option(
+    "--for",
+    "grants",
+    multiple=True,
+    type=_Grant(),
+    metavar="[NAMESPACE/]ACCOUNT",
+    help="Grant it to this service account. Repeatable. Default: the grants in the store are unchanged.",
+)
+@times.time_options
+@click.option(
+    "--applier",
+    metavar="[NAMESPACE/]ACCOUNT",
+    callback=_check_applier,
+    help="Give each new version to this service account first, and to the others once its verify has confirmed it. "
+    "Default: unchanged.",
+)
+@options.canary_option
+@options.pause_option
+@click.option(
+    "--deletion-policy",
+    type=click.Choice(DELETION_POLICIES),
+    help="What happens to the secret in the store when the manifest is deleted. Use Retain if the store already has "
+    "the secret. Default: the manifest omits it, which means Delete.",
+)
+@click.option(
+    "--sealing-key",
+    "key",
+    cls=spellings.RenamedOption,
+    old_spellings=["--key"],
+    type=arguments.PATH,
+    metavar="PATH",
+    help="The store's public key. Default: request it.",
+)
+@click.option("--print-key", is_flag=True, help="Print the store's public key, to be kept beside the manifests.")
+@click.option(
+    "--timeout",
+    type=options.Seconds(min=0.1),
+    default=10.0,
+    metavar="SECONDS",
+    help="Timeout for requests to the store.",
+)
+def seal_(
+    name: str | None,
+    grants: tuple[str, ...],
+    change: Attributes,
+    canary: bool,
+    deletion_policy: str | None,
+    key: Path | None,
+    print_key: bool,
+    timeout: float,
+    pause: bool = False,
+    applier: str | None = None,
+    **sources: Any,
+) -> None:
+    """Print a SafeSecret that can be committed to Git. Only this store can decrypt its values, and only as these fields
+    of this secret.
+
+    \b
+      safe seal --print-key > sealing.pub
+      safe seal payments/db --sealing-key sealing.pub --for api < password > db.yaml
+      kubectl apply -f db.yaml
+
+    A service account without a namespace is in that of the SafeSecret, which needs raftsafe 0.10.0 in the cluster.
+
+    Values come from the same sources as for `safe put`, and are not sent anywhere. Sealing the same value twice gives
+    different output. With --rotate-every or --overlap, the fields of --generate are declared instead of sealed, and the
+    store generates them. --show-generated prints to standard error, so that no value ends up in the manifest.
+    """
+    from raftsafe.install import manifests
+
+    if pause and not canary:
+        raise usage("only a canary can be paused", "add --canary")
+    if applier:
+        change = replace(change, applier=applier)
+    in_store = attributes.rotates(change)
+    key_text = "" if in_store and not print_key else _load_public_key(key, timeout)  # generated fields need no key
+    if print_key:
+        output.say(key_text.strip())
+        return
+    if name is None:
+        hint = "specify the secret: safe seal NAMESPACE/NAME; for a Kubernetes Secret as JSON, add --from-json -"
+        raise usage("no secret name was given", hint)
+    values = FieldValues(Sources(**sources), in_store=in_store)
+    if values.blank:
+        _warn_about_blank(name, values.blank, timeout, offline=key is not None)
+    values.note_suspicious()
+    times.note_resolved(name)
+    # With rotation settings, the key was not loaded above. It is needed after all if some fields are not generated.
+    sealed = seal(public_key(key_text or _load_public_key(key, timeout)), name, values.data) if values.data else {}
+    change = attributes.with_patterns(change, values.patterns, canary)
+    rotation_warnings.warn(name, change)
+    document = manifest(name, sealed, grants, change, deletion_policy or "", canary, pause)
+    manifest_text = manifests.render([document]).strip()
+    output.say(manifest_text)
+    for field, value in values.values_to_show.items():
+        output.note_verbatim(f"{field}={value}")
+    if not deletion_policy:
+        output.note(
+            f"note: removing this SafeSecret, as a rollback can, deletes {name}; if the store already has that secret, "
+            "add --deletion-policy Retain"
+        )
+    if len(manifest_text) > MAX_ANNOTATIONS_BYTES - 1024:
+        output.note("this is too large for a plain `kubectl apply`: use `kubectl apply --server-side`")
+
+
+def _warn_about_blank(name: str, fields: tuple[str, ...], timeout: float, *, offline: bool) -> None:
+    """Warn about the blank fields that would replace stored values, or about all if the store cannot be asked.
+
+    A blank field is `NAME=` in a .env file, as an unset variable leaves it. `offline` means that --sealing-key was
+    given, so the store is not contacted.
+    """
+    emptied = emptied_fields.Emptied(fields)
+    if not offline:
+        with options.client(timeout) as client:
+            emptied = emptied_fields.find(client, name, fields)
+    if emptied.fields:
+        emptied_fields.warn(name, emptied, "applying this manifest replaces")
+
+
+def _load_public_key(key: Path | None, timeout: float) -> str:
+    """Return the store's public sealing key, from the file if one is given, and otherwise from the store."""
+    if key is None:
+        with options.client(timeout) as client:
+            return client.get(routes.SEALING_KEY).data.key
+    return files.read_key_text(key, "the file with the public key", "--sealing-key")

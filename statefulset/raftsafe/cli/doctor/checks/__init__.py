@@ -1,0 +1,10 @@
+"""Turns facts into findings, with one module for each subject. doctor/findings.py lists the checks.
+
+nodes.py         checks the store's members, as do pods.py, storage.py, kms.py, restart.py and updates.py
+installation.py  checks the installed objects; machines.py, capacity.py, network.py and dns.py check the cluster
+swap.py          checks whether the store's containers can be swapped
+reveal.py        checks whether a role that only reads can reveal values
+canaries.py      checks secrets, as do rotations.py, appliers.py, expiry.py and safesecrets.py
+namespaces.py    checks that the namespaces of secrets exist; quotas.py checks their limits
+workloads.py     checks the applications' pods, as do crashes.py, readers.py, old_sidecars.py and restored.py
+"""

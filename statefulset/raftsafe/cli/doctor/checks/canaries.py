@@ -1,0 +1,80 @@
+"""Checks the canaries. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from raftsafe.cli.doctor.facts import Facts, Unknown
+from raftsafe.cli.doctor.finding import DAY_MS, MAX_NAMED, Finding, few
+from raftsafe.client.canaries import (
+    describe_canary,
+    describe_decision,
+    describe_first_pods,
+    describe_later_start,
+    pending_hint,
+)
+from raftsafe.model.api.answers import Canary
+from raftsafe.terminal.output import ago
+
+SLOW_RESTART_MS: Final = 360_000
+"""How long a canary may restart pods without a warning. If no pod is restarted, it is undone before that."""
+
+
+def _canary_gaps(facts: Facts) -> Iterator[Finding]:
+    """Warn about held pods, and workloads in which a wrong value could pass a canary that is in progress."""
+    for name, gaps in () if isinstance(facts.canary_gaps, Unknown) else facts.canary_gaps.items():
+        for gap in gaps:
+            problem, _, remedy = gap.partition("; ")
+            yield Finding("canaries", "warn", f"{name}: {problem}", remedy or "keep the old value valid")
+
+
+def canaries(facts: Facts) -> Iterator[Finding]:
+    """Warn about canaries that were undone recently, that are paused, or that have waited long for pods to restart."""
+    if isinstance(facts.canaries, Unknown):
+        yield Finding("canaries", "skipped", facts.canaries.why)
+        return
+    yield from _canary_gaps(facts)
+    # Warn for one day only, because the user may have decided to keep the old value.
+    undone = [
+        (name, canary)
+        for name, canary in facts.canaries.items()
+        if canary.state == "undone" and facts.now_ms - canary.since_ms < DAY_MS
+    ]
+    for name, canary in undone[:MAX_NAMED]:
+        remedy = "pods have the old value; correct the new one, and repeat the command or update the SafeSecret"
+        yield Finding("canaries", "warn", f"{name}: {describe_canary(canary)}", remedy)
+    if more := [name for name, _ in undone[MAX_NAMED:]]:
+        yield Finding("canaries", "warn", f"also undone: {few(more)}", "`safe get NAME` shows why")
+    slow = [
+        (name, canary)
+        for name, canary in facts.canaries.items()
+        if canary.is_replacing_pods and not canary.is_paused and facts.now_ms - canary.since_ms >= SLOW_RESTART_MS
+    ]
+    for name, canary in slow[:MAX_NAMED]:
+        minutes = (facts.now_ms - canary.since_ms) // 60_000
+        awaited = canary.restarting or describe_first_pods(canary)
+        text = f"{name}: the canary has waited {minutes} minutes for new pods of {awaited}"
+        yield Finding("canaries", "warn", text, pending_hint(name, canary))
+    paused = list(_paused(facts.canaries, facts.now_ms))
+    yield from paused
+    if not (undone or slow or paused):
+        what = _describe_running(facts.canaries)
+        is_any_running = any(canary.state == "running" for canary in facts.canaries.values())
+        yield Finding("canaries", "ok", what, note=what if is_any_running else "")
+
+
+def _paused(listed: Mapping[str, Canary], now_ms: int) -> Iterator[Finding]:
+    """Warn about paused canaries, because nothing but a user ends them."""
+    paused = [(name, canary) for name, canary in listed.items() if canary.is_paused]
+    for name, canary in paused[:MAX_NAMED]:
+        text = f"{name}: {describe_canary(canary)}; its last step was {ago((now_ms - canary.since_ms) / 1000)}"
+        yield Finding("canaries", "warn", text, describe_decision(name))
+    if more := [name for name, _ in paused[MAX_NAMED:]]:
+        yield Finding("canaries", "warn", f"also paused: {few(more)}", describe_decision("NAME"))
+
+
+def _describe_running(listed: Mapping[str, Canary]) -> str:
+    starts = {name: describe_later_start(canary) for name, canary in listed.items() if canary.state == "running"}
+    running = [f"{name} ({later})" if later else name for name, later in starts.items()]
+    return f"in progress: {few(running)}" if running else "none in progress"

@@ -1,0 +1,146 @@
+"""Prints the state of a rollout, with its warnings and hints. commands/rollout.py explains the terms."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import TYPE_CHECKING
+
+from raftsafe.cli import prose
+from raftsafe.cli.rollouts import table, undo
+from raftsafe.cli.rollouts.canary_story import describe_shortcut
+from raftsafe.cli.rollouts.summary import applier_cause, name_restarting, on_undone_version, summarize
+from raftsafe.client import appliers, canaries
+from raftsafe.client.merge import few_pods, key
+from raftsafe.model.api.answers import Standing
+from raftsafe.model.api.answers_consumers import Consumers
+from raftsafe.terminal import output
+
+if TYPE_CHECKING:
+    from raftsafe.cli.rollouts.canary_story import CanaryStory
+    from raftsafe.client.merge import Rollout
+
+MAX_NAMES_SHOWN = 5
+
+
+def print_progress(progress: Rollout, story: CanaryStory | None, last_state: str, now: float) -> str:
+    """Print what has changed since the last poll, and return the present state in words. `now` is monotonic."""
+    progress = _without_silent_pods(progress)
+    summary = summarize(progress)
+    blocking = _describe_blocking(progress)
+    state = "\n".join([_describe_restart(progress) or summary, *blocking])
+    if story is not None and progress.tried and not progress.awaits_applier:
+        for line in story.tell(progress, summary, now):
+            prose.note(line)
+    elif state != last_state:
+        prose.note(state)
+    return state
+
+
+def _without_silent_pods(progress: Rollout) -> Rollout:
+    """Most of them are pods that a restart has removed. Only the last poll is compared with those in Kubernetes."""
+    silent = {key(pod) for pod in progress.silent}
+    return dataclasses.replace(progress, pods=[pod for pod in progress.pods if key(pod) not in silent])
+
+
+def _describe_restart(progress: Rollout) -> str:
+    """Describe a rollout that waits for a restart, or return "". Its numbers of pods would change with each poll."""
+    has_other_wait = progress.tried or progress.awaits_applier or progress.locked_out
+    if has_other_wait or not progress.restarting or not progress.restarting_workloads:
+        return ""
+    return f"{progress.name} version {progress.version}: waiting for the restart of {name_restarting(progress)}"
+
+
+def _describe_blocking(progress: Rollout) -> list[str]:
+    """safe-control itself deletes an unready pod that has an undone version."""
+    return [] if on_undone_version(progress) else canaries.describe_blocking(progress.blocking_pods)
+
+
+def print_rollout(progress: Rollout, *, has_outcome: bool = False) -> None:
+    """Print the summary, and a table of the pods that need attention. `has_outcome` if the outcome's line follows."""
+    rows = table.rows(progress)
+    if progress.undone and progress.canary:
+        prose.say("\n".join(undo.describe_cause(progress.canary)))
+    is_back_as_before = undo.blames_held_pod(progress) and progress.complete and not rows
+    if not (has_outcome and is_back_as_before):
+        prose.say(summarize(progress))
+    _print_untried(progress)
+    summarized = on_undone_version(progress)
+    if outdated := [pod for pod in progress.outdated if pod not in summarized]:
+        output.say(f"pods that use it only after a restart: {len(outdated)}")
+    if rows:
+        output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
+
+
+def _print_untried(progress: Rollout) -> None:
+    """Print what the canary has not tried: the whole version, workloads or fields."""
+    if progress.no_canary:
+        output.say(canaries.describe_untried(progress.version, no_canary=True))
+    elif progress.untried:
+        skipped = "its canary was skipped, so pods will get this version untested"
+        output.say(
+            skipped if progress.unused or progress.awaits_applier else canaries.describe_untried(progress.version)
+        )
+    for line in (*canaries.describe_skipped(progress.skipped), *progress.unproved):
+        prose.say(line)
+
+
+def note_what_is_awaited(progress: Rollout) -> None:
+    from raftsafe.client.rollouts import present_value
+
+    if any(workload.reason == "cut_off" for workload in progress.waiting):
+        output.note(
+            "the canary has no time limit while a running pod is not connected; reconnect or delete the pod, or end "
+            f"the canary with `safe rollout undo {progress.name}`"
+        )
+    if progress.restarting and not on_undone_version(progress):
+        output.note(
+            f"not complete until these pods are replaced or Ready: {few_pods(progress.restarting, MAX_NAMES_SHOWN)}"
+        )
+        output.note("hint: if that does not happen, their Events and `safe doctor` show why")
+    if progress.unstarted and not progress.tried:
+        output.note("hint: if no pod starts, the Events of its namespace and `safe doctor` show why")
+    for line in _describe_blocking(progress):
+        output.note(line)
+    if shortcut := describe_shortcut(progress):
+        output.note(shortcut)
+    if progress.canary is not None:
+        # Without the consumers, each pod counts as a workload, and the table has listed them all.
+        for sentence in present_value.describe_failing_checks(progress, Consumers())[:1]:
+            prose.note(f"warning: {sentence}")
+
+
+def warn_of_failing_checks(progress: Rollout) -> None:
+    """Say so if the newest version passes `verify` in no pod. Outside a canary, nothing undoes such a version."""
+    if progress.canary is not None or progress.awaits_applier or progress.version == 1:
+        return
+    checked = [pod for pod in progress.counted if _checks_version(pod, progress.version)]
+    if not checked or any(pod.well is not False for pod in checked):
+        return
+    output.note(f"warning: every pod that checks version {progress.version} fails its check, and nothing undoes that")
+    output.note(f"hint: if the previous value works, go back to it: safe rollback {progress.name}")
+
+
+def _checks_version(pod: Standing, version: int) -> bool:
+    used_version = pod.in_use if pod.pinned else pod.version
+    has_other_problem = bool(pod.reason) or pod.notification_failed
+    return pod.connected and pod.verifies and used_version == version and not (pod.outside_canary or has_other_problem)
+
+
+def warn_of_failing_applier(progress: Rollout) -> None:
+    """Warn that the version may not work although all pods have it. A change that waits is reported as such."""
+    applier_pods = (pod for pod in progress.pods if pod.outside_canary and not pod.pinned)
+    if not progress.awaits_applier and any(pod.connected and pod.well is False for pod in applier_pods):
+        output.note(
+            f"warning: the applier of {progress.name} fails its check, so the system that it updates may refuse the "
+            "current login, or accept a retired one"
+        )
+        output.note("hint: the applier's log has the cause")
+
+
+def hint_at_holding_applier(progress: Rollout) -> None:
+    """Say where to look, because the table lists the pods that wait, and not the applier that they wait for."""
+    cause = applier_cause(progress)
+    if cause in appliers.VERIFY_CAUSES:
+        output.note("hint: if the wait continues, the applier's log has the cause")
+    elif cause == "absent":
+        output.note("hint: start the applier; if its pod stays in Init, `safe doctor` shows what it lacks")

@@ -1,0 +1,14 @@
+"""Keeps the store as the SafeSecrets declare it, and reports on them.
+
+secrets.py        reconciles one SafeSecret against the API server and the store
+reconcile.py      decides the next action and the status; applier_condition.py and stalled.py add a condition each
+ownership.py      decides what the deletion of a SafeSecret does; hooks.py finds the other mistakes of a hook
+always_canary.py writes the status field that keeps `alwaysCanary` from an older safe-control
+drift.py          describes the changes that a SafeSecret reverts
+write_events.py   turns a write's warnings into Events; spec_events.py warns once of a risky spec
+canary_events.py  records the progress of canaries, also on the workloads that canary_workloads.py finds
+
+After a restore of etcd, a secret whose SafeSecret was created since the snapshot stays in the store. A SafeSecret with
+`generate` that was deleted since returns with the values that it had, unless its secret was purged too, or was deleted
+in the last 15 minutes.
+"""

@@ -1,0 +1,210 @@
+"""Records the progress of canaries as Events.
+
+A secret may have no Kubernetes object, so the Events go to the first pod that tried the version. If there is no such
+pod, they refer to the secret's SafeSecret, whether or not that exists. The workloads that have tried the version get
+a copy.
+
+Each wave of a canary, and its undoing, is a *step*.
+
+The store is polled, so a step shorter than 5 s may be only in the audit log.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import time
+from collections.abc import Callable, Container
+from typing import Any, Final
+
+from raftsafe.client.canaries import describe_canary, describe_untried
+from raftsafe.client.errors import UNAVAILABLE, ClientError
+from raftsafe.control.controller import event_schedule
+from raftsafe.control.controller.isolation import Pass
+from raftsafe.control.controller.safesecrets import canary_workloads
+from raftsafe.control.controller.safesecrets.canary_workloads import Workload
+from raftsafe.control.controller.safesecrets.reconcile import API_VERSION, KIND
+from raftsafe.control.controller.store import Store
+from raftsafe.control.controller.trouble import Trouble
+from raftsafe.kube.api import NAMES_ONLY, Api, utc_now
+from raftsafe.kube.errors import ForbiddenError, UnavailableError
+from raftsafe.model.api import queries, routes
+from raftsafe.model.api.answers import Canary
+from raftsafe.model.kube import kube_paths
+from raftsafe.sidecar.wire import sentences
+
+log = logging.getLogger("safe-control")
+
+EVENT_TTL_SECONDS: Final = 3600.0
+"""How long the API server keeps an Event. Older steps are not recorded, for example by a new replica."""
+MAX_EVENTS_PER_PASS: Final = 10
+"""Limits the work of one reconciliation, because the Lease is renewed only between tasks."""
+_MAX_WORKLOADS: Final = 10
+"""How many workloads get the Event of one step, for the same reason."""
+
+
+def _subject(secret: str, canary: Canary) -> tuple[str, str]:
+    """Return the namespace and name of the object that gets the Events: the first pod, or else the SafeSecret."""
+    namespace, _, name = (canary.pod or secret).partition("/")
+    return namespace, name
+
+
+def event_name(secret: str, canary: Canary) -> str:
+    """Return the Event's name, which is unique to the canary's current step and the same in every replica."""
+    # The eviction of a pod and the admission of its replacement are one step.
+    began = [first.workload for first in canary.first_pods] or canary.since_ms
+    step = f"{secret} {canary.version} {canary.wave} {canary.state} {began}{canary.pause or ''}"
+    return _name_for(_subject(secret, canary)[1], step)
+
+
+def _name_for(subject: str, step: str) -> str:
+    return f"{event_schedule.name_prefix(subject)}.canary.{hashlib.sha256(step.encode()).hexdigest()[:16]}"
+
+
+def event(secret: str, canary: Canary, uid: str, now: str) -> dict[str, Any]:
+    """Return the Event for the canary's current step. `uid` is that of its subject, or "" if that does not exist."""
+    namespace, name = _subject(secret, canary)
+    trouble = _describe_step(secret, canary, namespace, name, uid)
+    api_version, kind = ("v1", "Pod") if canary.pod else (API_VERSION, KIND)
+    metadata = {"name": event_name(secret, canary), "namespace": namespace}
+    return event_schedule.event(trouble, now, api_version, kind) | {"metadata": metadata, "type": _event_type(canary)}
+
+
+def _workload_event(secret: str, canary: Canary, workload: Workload, uid: str, now: str) -> dict[str, Any]:
+    trouble = _describe_step(secret, canary, workload.namespace, workload.name, uid)
+    step = f"{event_name(secret, canary)} {workload.kind} {workload.name}"
+    metadata = {"name": _name_for(workload.name, step), "namespace": workload.namespace}
+    document = event_schedule.event(trouble, now, "apps/v1", workload.kind)
+    return document | {"metadata": metadata, "type": _event_type(canary)}
+
+
+def _event_type(canary: Canary) -> str:
+    return "Warning" if canary.state == "undone" else "Normal"
+
+
+def _describe_step(secret: str, canary: Canary, namespace: str, name: str, uid: str) -> Trouble:
+    reason = "CanaryUndone" if canary.state == "undone" else "CanaryWave"
+    # A secret is foreign if it is in another namespace than the Event.
+    description = describe_canary(canary, namespace, foreign=not secret.startswith(f"{namespace}/"))
+    return Trouble(namespace, name, uid, reason, f"{secret}: {description}")
+
+
+def untried_event(secret: str, version: int, uid: str, now: str, no_canary: bool = False) -> dict[str, Any]:
+    """Return the Event for a version that no pod has tried. `uid` is that of its SafeSecret, or "" if unknown. The
+    Event's name is the same for every caller.
+    """
+    namespace, _, name = secret.partition("/")
+    trouble = Trouble(namespace, name, uid, "CanaryUntried", f"{secret}: {describe_untried(version, no_canary)}")
+    metadata = {"name": f"{event_schedule.name_prefix(name)}.untried.{version}", "namespace": namespace}
+    event_type = "Normal" if version == 1 else "Warning"  # a first version is never tried
+    return event_schedule.event(trouble, now, API_VERSION, KIND) | {"metadata": metadata, "type": event_type}
+
+
+class CanaryEvents:
+    """Polls the store's canaries, and records one Event for each step. `served` holds the namespaces that this store
+    serves, and `wall` returns Unix time in seconds.
+    """
+
+    def __init__(self, api: Api, store: Store, served: Container[str], wall: Callable[[], float] = time.time) -> None:
+        self._api = api
+        self._store = store
+        self._served = served
+        self._wall = wall
+        # The names of the Events that this replica has written for the canaries' current steps.
+        self._written: set[str] = set()
+        self._running: set[str] = set()  # secrets whose canary was seen running, until its outcome is checked
+        # The workloads that have tried a version, by secret and version. An undone canary does not name them.
+        self._workloads: dict[tuple[str, int], set[Workload]] = {}
+
+    def reconcile(self) -> bool:
+        """Record the Events that are due. Return False if the store refuses to list canaries, as older nodes do. Raises
+        UnavailableError.
+        """
+        try:
+            canaries = self._store.canaries()
+            self._report_untried({name for name, canary in canaries.items() if canary.state == "running"})
+        except ClientError as error:
+            if error.exit_code == UNAVAILABLE or error.is_token_refused:
+                raise UnavailableError(f"canaries: {error.message}") from None
+            log.warning("canaries: %s; are the nodes and manifests as new as this image?", error.message)
+            return False
+        # The steps that need an Event, by the Event's name. `_written` keeps only those names, so that it does not
+        # grow.
+        recent = {
+            event_name(name, canary): (name, canary)
+            for name, canary in canaries.items()
+            if self._needs_event(name, canary)
+        }
+        self._written.intersection_update(recent)
+        versions = [(name, canary.version) for name, canary in canaries.items()]
+        self._workloads = {version: self._workloads.get(version, set()) for version in versions}
+        unwritten = [name for name in recent if name not in self._written]
+        # Namespaces take turns, so that one with many canaries cannot use up the limit.
+        in_turns = event_schedule.round_robin(unwritten, lambda name: recent[name][0].partition("/")[0])
+        this_pass = Pass()
+        for name in in_turns[:MAX_EVENTS_PER_PASS]:
+            with this_pass.step(f"{recent[name][0]}: cannot record the Event for its canary"):
+                self._write(*recent[name])
+                self._write_on_workloads(*recent[name])
+                self._written.add(name)
+        return True
+
+    def _report_untried(self, running: set[str]) -> None:
+        """Record an Event for each canary that has ended without any pod trying the version.
+
+        The store does not list a canary that has ended, so its secret is read instead. Raises ClientError.
+        """
+        self._running |= {name for name in running if name.partition("/")[0] in self._served}
+        ended = event_schedule.round_robin(sorted(self._running - running), lambda name: name.partition("/")[0])
+        this_pass = Pass()
+        for name in ended[:MAX_EVENTS_PER_PASS]:
+            with this_pass.step(f"{name}: cannot record the Event for its canary"):
+                self._write_if_untried(name)
+                self._running.discard(name)
+
+    def _write_if_untried(self, name: str) -> None:
+        try:
+            secret = self._store.get(routes.GET_SECRET, name, queries.GetQuery(consistency="local"))
+            if secret.untried:
+                path = kube_paths.EVENTS.within(name.partition("/")[0])
+                self._api.create(path, untried_event(name, secret.version, "", utc_now(), bool(secret.no_canary)))
+        except ClientError as error:
+            if error.code != "not_found":
+                raise
+        except ForbiddenError as error:  # as in a namespace that does not exist
+            log.warning("%s: cannot record the Event for its canary: %s", name, error)
+
+    def _needs_event(self, secret: str, canary: Canary) -> bool:
+        """Return whether the canary has begun, is in a served namespace, and took its last step recently."""
+        if canary.why == sentences.WHY_NOT_KEPT:  # the undo had its Event before the cleanup
+            return False
+        has_begun = bool(canary.pod) or canary.is_replacing_pods or canary.state == "undone"
+        namespace, _ = _subject(secret, canary)
+        return has_begun and namespace in self._served and self._wall() - canary.since_ms / 1000 < EVENT_TTL_SECONDS
+
+    def _write(self, secret: str, canary: Canary) -> None:
+        """Create the Event for the canary's current step. A refusal is only logged."""
+        namespace, name = _subject(secret, canary)
+        try:
+            if canary.pod:
+                pods = self._api.items(
+                    kube_paths.PODS.within(namespace), accept=NAMES_ONLY, fieldSelector=kube_paths.by_name(name)
+                )
+                uid = next((pod["metadata"]["uid"] for pod in pods), "")
+            else:
+                resource = self._api.get(kube_paths.SAFE_SECRETS.one(namespace, name))
+                uid = resource["metadata"]["uid"] if resource else ""
+            self._api.create(kube_paths.EVENTS.within(namespace), event(secret, canary, uid, utc_now()))
+        except ForbiddenError as error:  # as in a terminating namespace
+            log.warning("%s: cannot record the Event for its canary: %s", secret, error)
+
+    def _write_on_workloads(self, secret: str, canary: Canary) -> None:
+        workloads = self._workloads[secret, canary.version]
+        workloads.update(canary_workloads.trying(self._api, canary, self._served))
+        for workload in sorted(workloads)[:_MAX_WORKLOADS]:
+            try:
+                uid = canary_workloads.uid_of(self._api, workload)
+                document = _workload_event(secret, canary, workload, uid, utc_now())
+                self._api.create(kube_paths.EVENTS.within(workload.namespace), document)
+            except ForbiddenError as error:  # as in a terminating namespace
+                log.warning("%s: cannot record the Event for its canary: %s", secret, error)

@@ -1,0 +1,460 @@
+"""Schedules and runs the controller's tasks.
+
+A task reconciles one SafeSecret or one namespace's CA bundle, or is periodic. The queue holds each task once, with the
+time at which it is due, so many changes to one resource cause one reconciliation.
+
+A *CA bundle* is the ConfigMap with the store's CA that injected pods mount. A cluster may have several stores, and
+`namespace in self._webhooks` is true if this one serves the namespace.
+"""
+
+from __future__ import annotations
+
+import enum
+import itertools
+import logging
+import math
+import threading
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from raftsafe.client.errors import ClientError
+from raftsafe.control.controller import bundle
+from raftsafe.control.controller.pod_events.events import PODS, PodEvents
+from raftsafe.control.controller.pod_events.pod_memory import PodMemory
+from raftsafe.control.controller.quorum import stuck_pods, update_hold
+from raftsafe.control.controller.quorum.disruptions import DisruptionCheck
+from raftsafe.control.controller.quorum.update_events import HoldReporter
+from raftsafe.control.controller.refusals import Refusals
+from raftsafe.control.controller.replacement.act import Replacer
+from raftsafe.control.controller.replacement.report import IDLE_INTERVAL_SECONDS, Replacements
+from raftsafe.control.controller.restarting.api import MAX_PODS_PER_WORKLOAD
+from raftsafe.control.controller.restarting.restarts import Restarts
+from raftsafe.control.controller.safesecrets.canary_events import CanaryEvents
+from raftsafe.control.controller.safesecrets.secrets import SAFE_SECRETS_PATH, SecretReconciler, path_of
+from raftsafe.control.controller.services import Services
+from raftsafe.control.controller.store import Store
+from raftsafe.control.controller.task_queue import TaskQueue
+from raftsafe.control.controller.webhook import RECREATE_AFTER_SECONDS, Webhooks
+from raftsafe.control.injector.patch import INJECTED
+from raftsafe.control.injector.restart import wants_restart
+from raftsafe.control.injector.serving.certificate import CHECK_INTERVAL_SECONDS, Certificate
+from raftsafe.install import installation
+from raftsafe.kube import pod_health
+from raftsafe.kube.api import JSON, NAMES_ONLY, Api
+from raftsafe.kube.errors import ForbiddenError, UnavailableError
+from raftsafe.model.api import requests, routes
+from raftsafe.model.api.answers_cluster import Status
+from raftsafe.model.kube import kube_paths
+from raftsafe.model.kube.documents import MutableDocument
+
+log = logging.getLogger("safe-control")
+
+
+@dataclass(frozen=True)
+class SecretTask:
+    """Reconciles one SafeSecret."""
+
+    namespace: str
+    name: str
+
+    def __str__(self) -> str:
+        return f"secret {self.namespace}/{self.name}"
+
+
+@dataclass(frozen=True)
+class BundleTask:
+    """Reconciles the CA bundle of one namespace."""
+
+    namespace: str
+
+    def __str__(self) -> str:
+        return f"bundle {self.namespace}"
+
+
+class PeriodicTask(enum.StrEnum):
+    """A task that repeats at an interval. The value is its name in the log."""
+
+    WEBHOOK = "webhook"
+    NOT_INJECTED = "missed"
+    SIDECARS = "unserved"
+    MEMBERS = "members"
+    MACHINES = "machines"
+    AUTHORITY = "authority"
+    RESTARTS = "restarts"
+    CANARIES = "canaries"
+    CRASHES = "crashes"
+    LOGINS = "logins"
+    SERVICES = "services"
+
+
+Task = SecretTask | BundleTask | PeriodicTask
+
+REFUSED_RETRY_SECONDS: Final = 300.0
+"""The delay before repeating a request that the store has refused. Each refusal adds a line to its audit log."""
+RETRY_SECONDS: Final = 5.0
+"""The delay before a failed task is retried."""
+ACTIVE_RESTARTS_SECONDS: Final = 2.0
+"""The interval between reconciliations of restarts while a change is in progress."""
+_LOGINS_RETRY_SECONDS: Final = 15.0
+"""The delay after a failed request for the logins at risk, which the store finds by listing pods."""
+_SECRET_PATIENCE_SECONDS: Final = 5.0
+"""How long other tasks may keep all SafeSecrets waiting. With a slow API server, some periodic task is always due."""
+PERIOD_SECONDS: Final = {
+    PeriodicTask.WEBHOOK: CHECK_INTERVAL_SECONDS,
+    PeriodicTask.NOT_INJECTED: 300.0,
+    PeriodicTask.SIDECARS: 60.0,
+    PeriodicTask.MEMBERS: 5.0,
+    PeriodicTask.MACHINES: IDLE_INTERVAL_SECONDS,
+    PeriodicTask.AUTHORITY: 5.0,
+    PeriodicTask.RESTARTS: 10.0,
+    PeriodicTask.CANARIES: 5.0,
+    PeriodicTask.CRASHES: 15.0,
+    PeriodicTask.LOGINS: 300.0,
+    PeriodicTask.SERVICES: 10.0,
+}
+"""The interval of each periodic task. These check state for which there is no watch."""
+CONFIG_MAPS: Final = kube_paths.CONFIG_MAPS.everywhere()
+
+
+def target_size(replicas: int, status: Status) -> int | None:
+    """Return the size to which the store must be resized, or None to leave it. Zero replicas means that the store is
+    stopped, so it keeps its members.
+    """
+    # If the store reports no target size, use its current number of voters.
+    size = status.size or len(status.voters)
+    return replicas if replicas and replicas != size else None
+
+
+def _turn_group(task: Task) -> str | None:
+    """Return the namespace in whose turn a task runs, or None for a task that precedes all SafeSecrets."""
+    return task.namespace if isinstance(task, SecretTask) else None
+
+
+class Tasks:
+    """The task queue, and the code that runs each task. Watch threads add tasks, and one worker takes and runs them."""
+
+    def __init__(
+        self,
+        api: Api,
+        secrets: SecretReconciler,
+        events: PodEvents,
+        store: Store,
+        certificate: Certificate,
+        webhooks: Webhooks,
+        restarts: Restarts,
+        namespace: str,
+        ca: Callable[[], str],
+        now: Callable[[], float] = time.monotonic,
+        replace_after: float | None = None,
+        disruptions: DisruptionCheck | None = None,
+    ) -> None:
+        """Create the queue, with every periodic task due at once.
+
+        `ca` returns the PEM certificate with which sidecars verify the nodes, and may raise UnavailableError.
+        `replace_after` is how many seconds a Kubernetes node must be down before its member is replaced, or None for
+        never. `disruptions` checks whether a member may be stopped, by default through `store`.
+        """
+        self._api = api
+        self._secrets = secrets
+        self._events = events
+        self._store = store
+        self._certificate = certificate
+        self._webhooks = webhooks
+        self._namespace = namespace
+        # The restart task does nothing until a pod that asks for restarts has been seen (`_restart_asked`).
+        self._restarts = restarts
+        self._restart_asked = False
+        self._pod_memory = PodMemory()
+        self._services = Services(api, namespace, now)
+        self._refusals = Refusals(api, now)
+        self._canaries = CanaryEvents(api, store, webhooks)
+        self._replacements = Replacements(api, Replacer(api, store, namespace), replace_after)
+        # Records an Event while the store's rolling update waits to protect the quorum.
+        self._holds = HoldReporter(api)
+        self._disruptions = disruptions or DisruptionCheck(api, store, namespace)
+        self._ca = ca
+        self._now = now
+        self._stuck_since: dict[str, float] = {}  # UID of a pod or PVC -> when it was first found stuck
+        # Tasks in namespaces that this store does not serve. They are checked again when the labels are next read.
+        self._skipped: dict[Task, str] = {}  # task -> namespace
+        self._has_bundle: set[str] = set()  # namespaces, as the watch last reported them
+        # Guards `_queue`, and wakes the worker.
+        self._changed = threading.Condition()
+        self._queue: TaskQueue[Task] = TaskQueue(_turn_group, _SECRET_PATIENCE_SECONDS)
+        for task in PERIOD_SECONDS:
+            self._queue.add(task, 0.0)
+        # The webhook task runs first, because it determines which namespaces this store serves.
+        self._queue.add(PeriodicTask.WEBHOOK, -1.0)
+
+    def watches(self) -> Iterator[tuple[str, Callable[[str, MutableDocument], None], dict[str, str]]]:
+        """Yield the path, the event handler and the query of each watch that the controller needs."""
+        yield SAFE_SECRETS_PATH, self._on_secret_event, {}
+        yield PODS, self._on_pod_event, {"labelSelector": INJECTED, "accept": JSON}
+        # The role allows access only to ConfigMaps with this name.
+        yield CONFIG_MAPS, self._on_bundle_event, {"fieldSelector": kube_paths.by_name(bundle.BUNDLE)}
+
+    def _on_bundle_event(self, event: str, config_map: MutableDocument) -> None:
+        """Queue a check of the CA bundle, and note whether it exists."""
+        namespace = config_map["metadata"]["namespace"]
+        if event == "DELETED":
+            self._has_bundle.discard(namespace)
+        else:
+            self._has_bundle.add(namespace)
+        self.add(BundleTask(namespace))
+
+    def _on_pod_event(self, event: str, pod: MutableDocument) -> None:
+        """Queue the CA bundle for a new pod, remember its health, and note whether any pod asks for restarts.
+
+        Only a new pod can be the first in its namespace. Once the bundle exists, its own watch reports changes. The
+        check then only covers a deletion that the watch missed, so a burst of pods shares a later one.
+        """
+        if event == "ADDED":
+            namespace = pod["metadata"]["namespace"]
+            self.add(BundleTask(namespace), RETRY_SECONDS if namespace in self._has_bundle else 0.0)
+        self._restart_asked = self._restart_asked or wants_restart(pod["metadata"].get("annotations"))
+        self._pod_memory.record(pod_health.observe(pod, time.time_ns() // 1_000_000), deleted=event == "DELETED")
+
+    def _on_secret_event(self, event: str, resource: MutableDocument) -> None:
+        """Queue a changed SafeSecret, or dequeue a deleted one. A replica without the Lease takes no tasks, so deleted
+        resources would otherwise accumulate.
+        """
+        task = SecretTask(resource["metadata"]["namespace"], resource["metadata"]["name"])
+        if event != "DELETED":
+            self.add(task)
+            return
+        with self._changed:
+            self._queue.remove(task)
+
+    def add(self, task: Task, after: float = 0.0) -> None:
+        """Schedule a task to run in `after` seconds, unless it is already due sooner."""
+        moment = self._now() + after
+        with self._changed:
+            self._queue.add(task, moment)
+            self._changed.notify_all()
+
+    def retry(self, task: Task) -> None:
+        self.add(task, RETRY_SECONDS)
+
+    def due(self) -> Task | None:
+        """Remove and return the most urgent task that is due, or None.
+
+        SafeSecrets come last, because each watch starts with all of them, and a namespace's first pod cannot start
+        without its bundle. Among SafeSecrets, the namespaces take turns. One runs every few seconds in any case.
+        """
+        with self._changed:
+            return self._queue.take(self._now())
+
+    def wait_for_work(self, timeout: float) -> None:
+        """Sleep until a task is due or added, `wake` is called, or `timeout` seconds have passed.
+
+        Waking promptly matters: a kubelet that does not find a namespace's bundle reports that on the pod, and backs
+        off.
+        """
+        with self._changed:
+            self._changed.wait(max(0.0, min(timeout, self._queue.next_due_at(math.inf) - self._now())))
+
+    def wake(self) -> None:
+        with self._changed:
+            self._changed.notify_all()
+
+    def do(self, task: Task) -> None:
+        """Run a task and schedule its next run. If this raises UnavailableError or ForbiddenError, the caller must
+        retry.
+        """
+        if isinstance(task, PeriodicTask):
+            self.add(task, self._run_periodic(task))
+        elif task.namespace not in self._webhooks:
+            self._skipped[task] = task.namespace  # served by another store, unless its label has just changed
+        elif isinstance(task, BundleTask):
+            self._reconcile_bundle(task.namespace)
+        elif (after := self._reconcile_secret(f"{task.namespace}/{task.name}")) is not None:
+            self.add(task, after)
+
+    def _reconcile_secret(self, name: str) -> float | None:
+        """Reconcile a SafeSecret. A refusal gets an Event, because it may be the status that cannot be written."""
+        try:
+            return self._secrets.reconcile(name)
+        except ForbiddenError as error:
+            self._refusals.on_object(path_of(name), "this SafeSecret is not reconciled", error)
+            raise
+
+    def _run_periodic(self, task: PeriodicTask) -> float:
+        """Run a periodic task, and return the seconds until its next run."""
+        if task == PeriodicTask.WEBHOOK:
+            self._reconcile_webhooks()
+        elif task == PeriodicTask.AUTHORITY:
+            self._refresh_store_ca()
+        elif task == PeriodicTask.NOT_INJECTED:
+            self._events.not_injected()
+        elif task == PeriodicTask.SIDECARS:
+            self._events.sidecars()
+        elif task == PeriodicTask.CRASHES:
+            self._events.crashes(self._pod_memory)
+        elif task == PeriodicTask.LOGINS:
+            return _LOGINS_RETRY_SECONDS if self._events.logins_at_risk() else PERIOD_SECONDS[task]
+        elif task == PeriodicTask.SERVICES:
+            return self._restore_services()
+        elif task == PeriodicTask.MEMBERS:
+            self._reconcile_members()
+        elif task == PeriodicTask.MACHINES:
+            return self._replacements.look()
+        elif task == PeriodicTask.RESTARTS and self._restart_asked and self._restarts.reconcile():
+            return ACTIVE_RESTARTS_SECONDS
+        elif task == PeriodicTask.CANARIES and not self._canaries.reconcile():
+            return REFUSED_RETRY_SECONDS
+        return PERIOD_SECONDS[task]
+
+    def _restore_services(self) -> float:
+        """Recreate deleted Services, and return the seconds until the next check."""
+        try:
+            self._services.restore()
+        except ForbiddenError as error:
+            log.warning("deleted Services are not recreated: %s; are the manifests as new as this image?", error)
+            self._refusals.on_store(self._namespace, "deleted Services are not recreated", error)
+            return REFUSED_RETRY_SECONDS
+        return PERIOD_SECONDS[PeriodicTask.SERVICES]
+
+    def _reconcile_bundle(self, namespace: str) -> None:
+        """Reconcile the namespace's CA bundle. A terminating or deleted namespace forbids that, so ignore a refusal if
+        no injected pod remains.
+        """
+        try:
+            self._write_bundle(namespace)
+        except ForbiddenError as error:
+            query = {"accept": NAMES_ONLY, "labelSelector": INJECTED}
+            pods = self._api.items(kube_paths.PODS.within(namespace), **query)
+            staying = (pod for pod in pods if not pod["metadata"].get("deletionTimestamp"))
+            if first := list(itertools.islice(staying, MAX_PODS_PER_WORKLOAD)):
+                self._refusals.on_pods(namespace, first, f"the ConfigMap {bundle.BUNDLE} is not written", error)
+                raise
+
+    def _write_bundle(self, namespace: str) -> None:
+        """Create the namespace's CA bundle, or update it if it has another CA."""
+        certificate = self._ca()
+        path = kube_paths.CONFIG_MAPS.within(namespace)
+        existing = self._api.get(kube_paths.below(path, bundle.BUNDLE))
+        if existing is None:
+            if self._read_statefulset() is None:
+                return  # the store was uninstalled, and this process ends soon
+            if self._api.create(path, bundle.bundle(certificate)) is None:
+                # Its content is unknown, so the retry has to check it.
+                raise UnavailableError(f"the CA bundle in {namespace} was created by someone else")
+            log.info("CA bundle published to %s", namespace)
+        elif bundle.is_outdated(existing, certificate):
+            self._api.patch(kube_paths.below(path, bundle.BUNDLE), bundle.bundle(certificate))
+            log.info("CA bundle renewed in %s", namespace)
+
+    def _reconcile_webhooks(self) -> None:
+        """Reconcile the webhook configurations, and requeue skipped tasks whose namespace is now served."""
+        authority = self._certificate.authority
+        try:
+            self._webhooks.refresh(authority)
+        except ForbiddenError as error:
+            self._refusals.on_store(self._namespace, "the webhook configuration is not kept up to date", error)
+            raise
+        while self._skipped:
+            task, namespace = self._skipped.popitem()
+            if namespace in self._webhooks:
+                self.add(task)
+        if self._webhooks.has_missing:
+            self.add(PeriodicTask.WEBHOOK, RECREATE_AFTER_SECONDS)
+        if not authority:
+            raise UnavailableError("the webhook has no certificate yet")
+
+    def _refresh_store_ca(self) -> None:
+        """If the store's CA has changed, as after it is recreated, trust the new one and queue every CA bundle."""
+        try:
+            if not self._store.trust(self._ca()):
+                return
+        except ClientError as error:
+            raise UnavailableError(f"the store's CA: {error.message}") from None
+        pods = self._api.items(PODS, NAMES_ONLY, labelSelector=INJECTED)
+        for namespace in {pod["metadata"]["namespace"] for pod in pods}:
+            self.add(BundleTask(namespace))
+
+    def _reconcile_members(self) -> None:
+        """Delete stuck pods, and resize the store to match the replicas of its StatefulSet."""
+        if (statefulset := self._read_statefulset()) is None:
+            return
+        try:
+            self._delete_stuck(statefulset)
+        except ForbiddenError as error:
+            log.warning("pods that fail to start are not recreated: %s; are the manifests as new as this image?", error)
+            self._refusals.on_store(self._namespace, "a pod or PVC that holds up the update is not deleted", error)
+        try:
+            size = target_size(statefulset["spec"].get("replicas", 1), self._store.get(routes.STATUS))
+            if size is not None:
+                self._store.send(routes.RESIZE, body=requests.Size(size=size))
+                log.info("scaling the store to %d members, to match its StatefulSet", size)
+        except ClientError as error:
+            if error.is_token_refused:
+                self._refusals.of_token(statefulset, error)
+            raise UnavailableError(f"members: {error.message}") from None
+        self._refusals.forget_token()
+
+    def _read_statefulset(self) -> MutableDocument | None:
+        """Return the store's StatefulSet, or None if it does not exist."""
+        return self._api.get(kube_paths.STATEFUL_SETS.one(self._namespace, installation.STATEFULSET))
+
+    def _delete_stuck(self, owner: MutableDocument) -> None:
+        """Delete the pods and PVCs that the StatefulSet controller would never replace or remove.
+
+        An object is deleted only after it has been stuck for some time, and a pod only if the store can spare it.
+        `owner` is the store's StatefulSet.
+        """
+        status = owner.get("status") or {}
+        replicas = owner["spec"].get("replicas", 1)
+        # Nothing can be stuck while the StatefulSet has exactly its pods, and all are updated and ready.
+        if all(status.get(count, 0) == replicas for count in ("replicas", "updatedReplicas", "readyReplicas")):
+            self._stuck_since = {}
+            self._holds.report(owner, (), self._now())
+            return
+        pods = list(self._api.items(kube_paths.PODS.within(self._namespace), labelSelector=installation.NODE_SELECTOR))
+        pvcs = self._read_pvcs(owner)
+        now_ms = time.time_ns() // 1_000_000
+        stuck = [*stuck_pods.stuck(owner, pods, now_ms), *self._check_pending_deletion(owner, pods, now_ms)]
+        to_delete = {f"pods/{pod['metadata']['name']}": pod for pod in stuck}
+        # A PVC is not removed while a pod uses it, so that pod is deleted too.
+        for pvc in stuck_pods.never_bound(owner, pvcs):
+            name = pvc["metadata"]["name"]
+            to_delete[f"persistentvolumeclaims/{name}"] = pvc
+            to_delete |= {f"pods/{pod['metadata']['name']}": pod for pod in pods if stuck_pods.uses_pvc(pod, name)}
+        now = self._now()
+        self._stuck_since = {
+            item["metadata"]["uid"]: self._stuck_since.get(item["metadata"]["uid"], now) for item in to_delete.values()
+        }
+        for path, item in to_delete.items():
+            name = item["metadata"]["name"]
+            uid = item["metadata"]["uid"]
+            if now - self._stuck_since[uid] < stuck_pods.STUCK_TIMEOUT_SECONDS:
+                continue
+            if path.startswith("pods/") and self._disruptions.obstacles(name):
+                continue
+            if self._api.delete(kube_paths.NAMESPACES.named(self._namespace, *path.split("/")), uid=uid):
+                log.warning("deleted %s: the StatefulSet has changed, and its controller has not done so", path)
+
+    def _check_pending_deletion(
+        self, owner: MutableDocument, pods: list[MutableDocument], now_ms: int
+    ) -> list[MutableDocument]:
+        """Report an update or a scale-down that must wait. If it need not, return the pod that it deletes next.
+
+        After a denial, the StatefulSet controller retries when a pod changes, and otherwise with a backoff of up to
+        1000 s. So if it does not delete this pod soon, safe-control does.
+        """
+        deletion = update_hold.pending_deletion(owner, pods)
+        obstacles = self._disruptions.obstacles(deletion.pod) if deletion else []
+        self._holds.report(owner, pods, self._now(), obstacles)
+        if deletion is None or obstacles or not update_hold.may_proceed(owner, pods, now_ms):
+            return []
+        return [pod for pod in pods if pod["metadata"]["name"] == deletion.pod]
+
+    def _read_pvcs(self, owner: MutableDocument) -> list[MutableDocument]:
+        """Return the existing PVCs of the StatefulSet's pods."""
+        templates = [template["metadata"]["name"] for template in owner["spec"].get("volumeClaimTemplates") or ()]
+        names = [
+            f"{template}-{pod}" for template in templates for pod in installation.pod_names(owner["spec"]["replicas"])
+        ]
+        pvcs = (self._api.get(kube_paths.CLAIMS.one(self._namespace, name)) for name in names)
+        return [pvc for pvc in pvcs if pvc is not None]

@@ -1,0 +1,250 @@
+"""Computes the response to an AdmissionReview (admission.k8s.io/v1). Pure.
+
+Pods in the store's namespace and in the system namespaces are never changed: a store that waited for itself would never
+start.
+
+A pod may also have the annotations of HashiCorp Vault's agent injector, which are translated to raftsafe's.
+
+https://kubernetes.io/docs/reference/access-authn-authz/extensible-admission-controllers/
+"""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import json
+from collections.abc import Collection, Mapping
+from typing import Any, Final, NamedTuple
+
+from raftsafe.control.injector import backups, gate, merge, needs, pods, restored, vault, verify, workloads
+from raftsafe.control.injector.annotations import SKIPPED, STATUS, Options, PodDenied, asks_for_injection
+from raftsafe.control.injector.checks import warnings
+from raftsafe.control.injector.patch import InjectorSettings, Operation, patch, set_metadata
+from raftsafe.control.injector.replacement import rewrite
+from raftsafe.sidecar.wire import names, sentences
+
+API_VERSION: Final = "admission.k8s.io/v1"
+SYSTEM_NAMESPACES: Final = frozenset({"kube-system", "kube-public", "kube-node-lease"})
+MAX_WARNING_CHARS: Final = 256
+"""The length at which the API server may truncate a single warning."""
+MAX_TOTAL_WARNING_CHARS: Final = 4096
+"""The total length beyond which the API server drops warnings."""
+MAX_DENIAL_CHARS: Final = 1024
+"""The length of a denial that is reported as the only warning. The API server truncates no warning while the total
+fits.
+"""
+
+
+Policies = tuple[Mapping[str, Any], ...] | None
+"""The LimitRanges and ResourceQuotas of the pod's namespace, None if unknown."""
+
+
+class Injection(NamedTuple):
+    """The decision about a pod that is admitted."""
+
+    operations: list[Operation]
+    warnings: list[str]
+    options: Options | None = None
+    """None if the pod gets no sidecar."""
+
+
+def policy_namespace(body: Mapping[str, Any]) -> str:
+    """Return the namespace whose policies the review needs, or "" if `body` is invalid."""
+    try:
+        namespace: str = body["request"]["namespace"]
+        return namespace if names.is_namespace(namespace) else ""
+    except KeyError, TypeError, AttributeError:
+        return ""
+
+
+def _any_request(body: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the request of an AdmissionReview. Raise ValueError for any other body."""
+    request = body.get("request")
+    if (
+        body.get("apiVersion") != API_VERSION
+        or not isinstance(request, dict)
+        or not isinstance(request.get("uid"), str)
+    ):
+        raise ValueError(f"not an AdmissionReview of {API_VERSION}")
+    return request
+
+
+def _request(body: Mapping[str, Any], kinds: Collection[str]) -> dict[str, Any]:
+    """Return the request of an AdmissionReview. Raise ValueError unless it has an object of one of these kinds."""
+    request = _any_request(body)
+    if not isinstance(request.get("object"), dict) or request.get("kind", {}).get("kind") not in kinds:
+        raise ValueError(f"not a review of a {' or '.join(sorted(kinds))}")
+    return request
+
+
+def review(
+    body: Mapping[str, Any], injector: InjectorSettings, own_namespace: str, policies: Policies = None
+) -> dict[str, Any]:
+    """Return the response to a pod's review: a patch, warnings or a denial. Raise ValueError for any other body."""
+    request = _request(body, {"Pod"})
+    response: dict[str, Any] = {"uid": request["uid"], "allowed": True}
+    namespace = request.get("namespace") or "default"
+    try:
+        if request.get("operation") == "CREATE" and namespace not in SYSTEM_NAMESPACES | {own_namespace}:
+            response |= _injection_response(request["object"], namespace, injector, policies)
+    except PodDenied as denied:
+        return deny_pod(body, str(denied))
+    return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+
+
+def deny_pod(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
+    status = {"code": 400, "reason": "BadRequest", "message": sentences.DENIAL + cause}
+    response = {"uid": _any_request(body)["uid"], "allowed": False, "status": status}
+    return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+
+
+def warn_of_denial(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
+    """Return the response that allows the workload of a review, although its pods would be denied."""
+    response = {"uid": _any_request(body)["uid"], "allowed": True, "warnings": [_denial_warning(cause)]}
+    return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+
+
+def review_workload(
+    body: Mapping[str, Any], injector: InjectorSettings, own_namespace: str, policies: Policies = None
+) -> dict[str, Any]:
+    """Allows a workload, with the warnings that its pods would get or the reason why they would be denied.
+
+    Raises ValueError if `body` is no review of a workload."""
+    request = _request(body, workloads.KINDS)
+    response: dict[str, Any] = {"uid": request["uid"], "allowed": True}
+    namespace = request.get("namespace") or "default"
+    if namespace not in SYSTEM_NAMESPACES | {own_namespace}:
+        kind = request["kind"]["kind"]
+        workload = request["object"]
+        try:
+            pod = workloads.predict_pod(kind, workload, policies or ())
+            messages = _fit_warnings(list(workloads.warnings(kind, workload, pod)))
+        except KeyError, TypeError, AttributeError:
+            raise ValueError("the workload has no valid pod template") from None
+        if messages := messages + _pod_warnings(pod, namespace, injector, policies):
+            response["warnings"] = messages
+    return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+
+
+def disrupted_pod(body: Mapping[str, Any], own_namespace: str) -> str | None:
+    """Return the name of the pod that a review evicts or deletes, or None if it is not in the store's namespace. Raise
+    ValueError if `body` is not a review.
+    """
+    request = _any_request(body)
+    return str(request.get("name")) if request.get("namespace") == own_namespace else None
+
+
+def review_disruption(body: Mapping[str, Any], obstacles: Collection[str]) -> dict[str, Any]:
+    """Return the response to a member's eviction or deletion. A denial has the status 429, which drains retry."""
+    response: dict[str, Any] = {"uid": _any_request(body)["uid"], "allowed": not obstacles}
+    if obstacles:
+        message = f"waiting to protect the quorum: {', '.join(obstacles)}; see `safe doctor`"
+        response["status"] = {"code": 429, "reason": "TooManyRequests", "message": message}
+    return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+
+
+def _pod_warnings(pod: pods.Pod, namespace: str, injector: InjectorSettings, policies: Policies) -> list[str]:
+    """Return the warnings that injection would give the pod. A denial becomes the only warning."""
+    try:
+        return list(_injection_response(pod, namespace, injector, policies).get("warnings", ()))
+    except PodDenied as denied:
+        return [_denial_warning(str(denied))]
+
+
+def _denial_warning(cause: str) -> str:
+    return _printable(f"raftsafe would deny the pods: {cause}"[:MAX_DENIAL_CHARS])
+
+
+def _injection_response(
+    pod: Mapping[str, Any], namespace: str, injector: InjectorSettings, policies: Policies
+) -> dict[str, Any]:
+    """Return the response fields with the pod's patch and warnings, or {} if it does not ask for injection. Raises
+    PodDenied.
+    """
+    operations, messages, _ = inject(pod, namespace, injector, policies)
+    fields: dict[str, Any] = {}
+    if operations:
+        fields = {"patchType": "JSONPatch", "patch": base64.b64encode(json.dumps(operations).encode()).decode()}
+    if messages:
+        fields["warnings"] = _fit_warnings(messages)
+    return fields
+
+
+def inject(pod: Mapping[str, Any], namespace: str, injector: InjectorSettings, policies: Policies) -> Injection:
+    """Decide about a pod, for the webhook and for `safe doctor`. Raises PodDenied."""
+    metadata = pod.get("metadata") or {}
+    annotations = metadata.get("annotations") or {}
+    if not asks_for_injection(metadata.get("labels") or {}, annotations):
+        return Injection([], [])
+    pod = {**pod, "metadata": metadata}
+    try:
+        injection = _patch_and_warnings(pod, annotations, namespace, injector, policies)
+    except PodDenied as denied:
+        if not vault.has_nonstandard_inject(annotations):
+            raise
+        # Vault's `agent-inject` is true but not spelled "true". Release 0.1.0 ignores the Vault annotations of such a
+        # pod and admits it, so try again without them.
+        without_vault = {key: text for key, text in annotations.items() if not key.startswith(vault.VAULT)}
+        try:
+            injection = _patch_and_warnings(pod, without_vault, namespace, injector, policies)
+        except PodDenied:
+            raise denied from None
+        injection.warnings.insert(0, f"Vault's annotations are ignored, and its files are not written: {denied}")
+    return injection
+
+
+def _patch_and_warnings(
+    pod: pods.Pod, annotations: Mapping[str, str], namespace: str, injector: InjectorSettings, policies: Policies
+) -> Injection:
+    """Return the patch and the warnings, starting with those about missing files. Raises PodDenied."""
+    translated, vault_warnings = vault.translate(annotations, namespace, _first_user(pod), injector.vault_json)
+    options, merge_warnings = merge.merge_options(pod, annotations, translated, namespace)
+    try:
+        options, template_warnings = needs.add_rendered_secrets(options, namespace)
+    except PodDenied:
+        if pods.sidecar(pod) is None:
+            raise
+        template_warnings = []  # the existing sidecar has its own settings
+    options = dataclasses.replace(options, custom_image=injector.custom_image, policies=policies)
+    ordered = gate.directly_after_sidecar(pod)
+    rewritten, options, replacement_warnings = rewrite.rewrite(ordered, options, namespace, injector.image)
+    rewritten = restored.without_restored_files(rewritten)
+    injection = patch(rewritten, options, injector)  # also validates the options
+    if not needs.needs_sidecar(rewritten, options):
+        return Injection(set_metadata(pod, "annotations", {STATUS: SKIPPED}), [*replacement_warnings, *vault_warnings])
+    rewritten = restored.in_this_namespace(rewritten, options, injector)
+    operations = rewrite.operations(pod, rewritten) + injection + backups.operations(rewritten)
+    if translated and vault.must_disable_injector(annotations):
+        # Vault's injector, if it is still installed, skips a pod with this annotation.
+        operations += set_metadata(pod, "annotations", {vault.STATUS: "injected"})
+    missing_files = [*replacement_warnings, *merge_warnings, *template_warnings]
+    others = [*warnings(rewritten, options, original=pod), *backups.warnings(rewritten), *vault_warnings]
+    others += verify.image_warnings(options, injector.image)
+    return Injection(operations, [*missing_files, *others], options)
+
+
+def _fit_warnings(messages: list[str]) -> list[str]:
+    """Fit warnings to the API server's length limits, and replace control characters, for which it would drop a
+    warning.
+    """
+    fitted: list[str] = []
+    for text in messages:
+        # Leave room for this warning, and for the last one that counts the rest.
+        if sum(map(len, fitted)) > MAX_TOTAL_WARNING_CHARS - 2 * MAX_WARNING_CHARS:
+            return [
+                *fitted,
+                f"and {len(messages) - len(fitted)} {sentences.MORE_WARNINGS}",
+            ]
+        fitted.append(_printable(text[:MAX_WARNING_CHARS]))
+    return fitted
+
+
+def _printable(text: str) -> str:
+    return "".join(char if char.isprintable() else " " for char in text)
+
+
+def _first_user(pod: Mapping[str, Any]) -> int | None:
+    """Return the `runAsUser` of the pod's first container, if it sets one."""
+    containers = pod["spec"].get("containers") or [{}]
+    user: int | None = (containers[0].get("securityContext") or {}).get("runAsUser")
+    return user

@@ -1,0 +1,295 @@
+"""Checks a pod against its annotations. Pure.
+
+A pod that can never start, or whose annotations contradict each other, is denied with the cause. Less serious problems
+are warnings.
+
+patch.py describes the sidecar's modes. A pod's *targets* are the containers that get the files.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from raftsafe.control.injector import entrypoint, hold, pod_files, pods, restart, signals, variables, vault
+from raftsafe.control.injector.annotations import PREFIX, REPLACE_SECRETS, VARIABLES, Options, PodDenied
+from raftsafe.control.injector.pods import VOLUME, Container, Pod, escape
+from raftsafe.control.injector.replacement.sources import TOO_MANY_REFERENCES
+from raftsafe.control.injector.sizing import late_resources, resources
+from raftsafe.sidecar.settings import replacement, route
+from raftsafe.sidecar.settings.environment import PLAIN_VIEW, SettingsError, VariableError, load
+from raftsafe.sidecar.settings.render_rules import MAX_VARIABLE_BYTES
+
+_Volumes = Mapping[str, Mapping[str, Any]]
+
+
+def check(pod: Pod, options: Options, environment: Mapping[str, str]) -> None:
+    """Raise PodDenied if the pod cannot be injected with these options. `environment` holds the sidecar's variables."""
+    spec = pod["spec"]
+    if (spec.get("os") or {}).get("name", "linux") != "linux":
+        raise PodDenied(f"{PREFIX}inject: only Linux pods can be injected")
+    if options.mode == "classic" and spec.get("restartPolicy", "Always") != "Always":
+        raise PodDenied(
+            f"annotation {PREFIX}mode: a classic sidecar prevents a Job from completing; use native or init"
+        )
+    if options.mode == "init" and restart.wants_restart(pod["metadata"].get("annotations")):
+        raise PodDenied(
+            f"annotation {PREFIX}notify: in mode init, no sidecar keeps running to detect changes; use native"
+        )
+    names = {container["name"] for container in pods.containers(pod)}
+    if (missing := [name for name in options.containers if name not in names]) and not options.is_for_chart:
+        raise PodDenied(f"annotation {PREFIX}containers: this pod has no container {', '.join(missing)}")
+    if (existing := pods.volume(pod, VOLUME)) and (existing.get("emptyDir") or {}).get("medium") != "Memory":
+        raise PodDenied(f"the pod already has a volume {VOLUME} that is not in memory; rename it")
+    _check_mounts(pod, options)
+    _check_settings(options, environment)
+    variables.check(pod, options)
+    if pods.sidecar(pod) is None:  # an existing sidecar has its own settings
+        _check_sizes(environment)
+        _check_group(pod, options)
+        if pod_files.template_volumes(options) and pods.volume(pod, pod_files.TEMPLATES_VOLUME):
+            raise PodDenied(f"the pod already has a volume {pod_files.TEMPLATES_VOLUME}; rename it")
+
+
+def _check_mounts(pod: Pod, options: Options) -> None:
+    volumes = pods.volumes_by_name(pod)
+    for container in pods.targets(pod, options.containers):
+        if cause := mount_obstacle(pod, container, options.path, volumes):
+            raise PodDenied(f"annotation {PREFIX}path: container {container['name']} has {cause}")
+
+
+def mount_obstacle(pod: Pod, container: Container, path: str, volumes: _Volumes | None = None) -> str:
+    """Describe what prevents mounting the files at `path` in the container, or return "" if nothing does. A caller
+    that asks about many containers passes the pod's `volumes` by name.
+    """
+    volumes = pods.volumes_by_name(pod) if volumes is None else volumes
+    for mount in container.get("volumeMounts") or ():
+        mount_path = mount["mountPath"].rstrip("/")
+        if mount["name"] == VOLUME:
+            continue
+        if pods.is_within(mount_path, path):
+            added_by_vault = mount["name"].startswith("vault-secrets")
+            advice = (
+                f", by Vault's injector: add the annotation {vault.STATUS}: injected to the pod"
+                if added_by_vault
+                else ""
+            )
+            return f"another volume mounted at {mount_path}{advice}"
+        if pods.is_within(path, mount_path) and pods.READ_ONLY_VOLUME_TYPES & volumes.get(mount["name"], {}).keys():
+            return f"a read-only volume at {mount_path}, where a directory cannot be created; choose a path outside it"
+    return ""
+
+
+def plain_mount_obstacle(pod: Pod, container: Container, path: str, volumes: _Volumes | None = None) -> str:
+    """Describe what may prevent the second mount of the files at `path`, or return "" if nothing does.
+
+    Some pods with Vault's annotations get the files at the default path too (`Options.plain_path`). The pod can run
+    without that mount, so a conflict that is only possible counts too.
+    """
+    mounts = [
+        {**mount, "mountPath": pods.resolve_path(mount["mountPath"])} for mount in container.get("volumeMounts") or ()
+    ]
+    for mount in mounts:
+        if mount["name"] != VOLUME and mount.get("readOnly") and pods.is_within(path, mount["mountPath"]):
+            return f"a read-only mount at {mount['mountPath']}"
+    return mount_obstacle(pod, {"volumeMounts": mounts}, path, volumes)
+
+
+def _check_settings(options: Options, environment: Mapping[str, str]) -> None:
+    """Validate the variables with the sidecar's own parser, so that an admitted pod can start."""
+    try:
+        # The kubelet sets SAFE_POD only when the pod starts, so use a placeholder.
+        load({**environment, "SAFE_POD": "pod"}, "init" if options.mode == "init" else "run")
+    except VariableError as error:
+        raise PodDenied(_with_annotation(error)) from None
+    except SettingsError as error:
+        raise PodDenied(str(error)) from None
+
+
+def _with_annotation(error: VariableError) -> str:
+    """Return the error's message, naming the annotation that sets the variable if there is one."""
+    for name, variable in VARIABLES.items():
+        if variable == error.variable:
+            return f"annotation {PREFIX}{name}{error.detail}"
+    if error.variable == replacement.VARIABLE:
+        return f"annotation {PREFIX}{REPLACE_SECRETS}: a reference cannot be rewritten{error.detail}"
+    return str(error)
+
+
+def _check_sizes(environment: Mapping[str, str]) -> None:
+    """Raise PodDenied if an annotation is too long to be passed as an environment variable."""
+    for name, variable in VARIABLES.items():
+        if len(f"{variable}={environment.get(variable, '')}\0".encode(errors="replace")) > MAX_VARIABLE_BYTES:
+            raise PodDenied(
+                f"annotation {PREFIX}{name} becomes an environment variable of the sidecar, and Linux cannot start a "
+                f"program with one that exceeds {MAX_VARIABLE_BYTES} bytes; shorten it, or read templates from "
+                "configmap/NAME:KEY"
+            )
+    if len(f"{route.VARIABLE}={environment.get(route.VARIABLE, '')}\0") > MAX_VARIABLE_BYTES:
+        raise PodDenied(f"annotation {PREFIX}verify: its headers exceed {MAX_VARIABLE_BYTES} bytes; shorten them")
+    if len(f"{replacement.VARIABLE}={environment.get(replacement.VARIABLE, '')}\0") > MAX_VARIABLE_BYTES:
+        raise PodDenied(TOO_MANY_REFERENCES)
+
+
+def _check_group(pod: Pod, options: Options) -> None:
+    """Raise PodDenied unless the sidecar is a member of `file-group`. Without capabilities, a process can assign a file
+    only to one of its own groups (chown(2)).
+    """
+    if not (text := options.environment.get("SAFE_FILE_GROUP")):
+        return
+    context = pods.security_context(pod)
+    user = pods.sidecar_user(pod, options)
+    # Without runAsGroup, the container runtime takes the primary group from the image.
+    primary_groups = [context["runAsGroup"]] if "runAsGroup" in context else [0, user, pods.DEFAULT_USER]
+    if int(text) not in (*primary_groups, context.get("fsGroup"), *(context.get("supplementalGroups") or ())):
+        raise PodDenied(
+            f"annotation {PREFIX}file-group: the sidecar is not a member of group {int(text)}; make it the fsGroup or "
+            "one of the supplementalGroups of the pod"
+        )
+
+
+# -- warnings ------------------------------------------------------------------------------------------------------
+def warnings(pod: Pod, options: Options, original: Pod | None = None) -> Iterator[str]:
+    """Yield a warning for each thing that may not work as the pod's author expects. Call `check` first.
+
+    `original` is the pod as its author wrote it, if its references to Secrets have been rewritten.
+    """
+    access = pod_files.plan_access(pod, options)
+    yield from _runtime_warnings(pod)
+    yield from _entrypoint_warnings(pod)
+    yield from access.warnings
+    yield from _permission_warnings(pod, options)
+    yield from variables.warnings(original or pod, options)
+    yield from _notification_warnings(pod, options)
+    yield from _mode_warnings(options)
+    yield from restart.warnings(pod["metadata"])
+    yield from hold.warnings(pod, options)
+    yield from _nested_mount_warnings(pod, options)
+    yield from _sub_path_warnings(pod)
+    volumes = pods.volumes_by_name(pod)
+    for container in pods.targets(pod, options.plain_containers) if options.plain_path else ():
+        if cause := plain_mount_obstacle(pod, container, options.plain_path, volumes):
+            yield f"container {container['name']} has no files in {options.plain_path}: it has {cause}"
+    if sidecar := next(filter(pods.is_ours, pods.containers(pod)), None):
+        sidecar_variables = {entry["name"]: entry.get("value", "") for entry in sidecar.get("env") or ()}
+        wanted = {**options.environment, **access.settings}
+        for name, variable in VARIABLES.items():
+            if variable in wanted and sidecar_variables.get(variable) != escape(wanted[variable]):
+                yield (
+                    f"{PREFIX}{name} is not applied: the pod already has a container {sidecar['name']} with different "
+                    "settings"
+                )
+        yield from late_resources.warnings(pod, options)
+    else:
+        yield from resources.fit(pod, options).warnings
+    if options.user == 0 and not (options.has_replacement and f"{PREFIX}user" not in pod["metadata"]["annotations"]):
+        yield f"{PREFIX}user is 0: the sidecar runs as root, and a restricted namespace rejects the pod"
+    yield from _dns_warnings(pod["spec"])
+
+
+def _dns_warnings(spec: Mapping[str, Any]) -> Iterator[str]:
+    """Warn if the pod may not resolve the store's Service, whose name is relative to the cluster's domain."""
+    policy = spec.get("dnsPolicy") or "ClusterFirst"
+    remedy = "dnsPolicy " + ("ClusterFirstWithHostNet" if spec.get("hostNetwork") else "ClusterFirst")
+    searches = {domain.rstrip(".") for domain in (spec.get("dnsConfig") or {}).get("searches") or ()}
+    has_cluster_domain = any(domain == "cluster.local" or f"svc.{domain}" in searches for domain in searches)
+    # With `hostNetwork`, Kubernetes treats the policy ClusterFirst like Default.
+    if policy == "Default" or (spec.get("hostNetwork") and policy == "ClusterFirst"):
+        yield (
+            "the pod uses its node's DNS; if that does not resolve Services, the sidecar cannot find the store: "
+            + remedy
+        )
+    elif policy == "None" and not has_cluster_domain:
+        yield (
+            "with dnsPolicy None, the sidecar cannot find the store unless the pod's name servers resolve Services; "
+            f"put the cluster's DNS server and search domains into dnsConfig, or set: {remedy}"
+        )
+
+
+def _runtime_warnings(pod: Pod) -> Iterator[str]:
+    """Warn about a sandbox, which can keep a memory volume to itself while the kubelet resolves subPaths outside it."""
+    runtime = pod["spec"].get("runtimeClassName") or ""
+    if any(name in runtime for name in ("gvisor", "runsc", "kata")):
+        yield (
+            f"runtimeClassName {runtime}: under gVisor and Kata Containers, the sidecar may not start, or the "
+            "application may find its directories empty; use the default runtime, or keep a Kubernetes Secret"
+        )
+
+
+def _entrypoint_warnings(pod: Pod) -> Iterator[str]:
+    key = f"{PREFIX}entrypoint"
+    if text := (pod["metadata"].get("annotations") or {}).get(key):
+        names = {container["name"] for container in pods.containers(pod)}
+        yield from (f"{key}: {warning}" for warning in entrypoint.warnings(text.strip(), names))
+
+
+def _permission_warnings(pod: Pod, options: Options) -> Iterator[str]:
+    """Yield a warning for each file mode that a container cannot read, judging by the users in the pod's spec."""
+    modes = {f"{PREFIX}file-mode": options.file_mode}
+    for rule in options.rules:
+        if rule.mode not in (None, options.file_mode):
+            modes[f"{PREFIX}render: {rule.path}"] = rule.mode
+    receivers = pods.targets(pod, options.receivers)
+    owner = pods.sidecar_user(pod, options)
+    for annotation, mode in modes.items():
+        for container in receivers:
+            if pods.may_not_read(pod, options, container, mode, owner):
+                user = pods.user(pod, container)
+                user_text = "the user of its image" if user is None else f"user {user}"
+                yield (
+                    f"{annotation} {mode:04o}: only user {owner} can read the files, but "
+                    f"container {container['name']} runs as {user_text}; use mode 0440 with an fsGroup to allow both"
+                )
+                break
+
+
+def _notification_warnings(pod: Pod, options: Options) -> Iterator[str]:
+    """Yields the reasons in the pod's spec why the application would not be notified or verified."""
+    kinds = {name: options.environment.get(VARIABLES[name], "none").split()[0] for name in ("notify", "verify")}
+    if options.mode == "init":
+        for name in (name for name, kind in kinds.items() if kind != "none"):
+            yield f"{PREFIX}{name} has no effect: in mode init, no sidecar keeps running to detect changes; use native"
+    elif kinds["notify"] == "signal":
+        yield from signals.warnings(pod, options)
+
+
+def _mode_warnings(options: Options) -> Iterator[str]:
+    """Warn about a time limit that only the sidecar of another mode applies."""
+    if options.mode == "native" and VARIABLES["deadline"] in options.environment:
+        yield (
+            f"{PREFIX}deadline has no effect: in mode native, the pod waits for its secrets without a limit; "
+            f"set activeDeadlineSeconds on a Job, or {PREFIX}mode: init"
+        )
+    if options.mode == "init" and options.environment.get(VARIABLES["max-staleness"], "0") != "0":
+        yield f"{PREFIX}max-staleness has no effect: in mode init, no sidecar keeps running to report it; use native"
+
+
+def _nested_mount_warnings(pod: Pod, options: Options) -> Iterator[str]:
+    """Warn if another mount would be inside the secrets mount in an image whose /var/run is a link to /run.
+
+    For example, the path `/run/secrets` would contain the service account token.
+    """
+    path = pods.resolve_path(options.path)
+    for container in pods.targets(pod, options.containers):
+        for mount in container.get("volumeMounts") or ():
+            below = pods.is_within(pods.resolve_path(mount["mountPath"]), path)
+            if below and mount["name"] != pods.VOLUME:
+                yield (
+                    f"{PREFIX}path: container {container['name']} cannot start if its /var/run is a link to /run: "
+                    f"{mount['mountPath']} would be inside the read-only {options.path}; choose another path"
+                )
+                return
+
+
+def _sub_path_warnings(pod: Pod) -> Iterator[str]:
+    """Warn about a mount of one secret. It binds the current generation, which any change replaces and deletes."""
+    for container in pods.targets(pod, ()):
+        for mount in container.get("volumeMounts") or ():
+            sub_path = pods.resolve_path(mount.get("subPath") or mount.get("subPathExpr") or "")
+            is_part = sub_path.startswith(f"/{pods.FILES_DIRECTORY}/") and not sub_path.endswith(f"/{PLAIN_VIEW}")
+            if mount["name"] == VOLUME and is_part:
+                yield (
+                    f"container {container['name']} mounts `subPath: {sub_path[1:80]}`: such a directory empties when "
+                    f"any secret changes, and a file is never updated; mount `subPath: {pods.FILES_DIRECTORY}`, or a "
+                    f"Secret volume with {PREFIX}{REPLACE_SECRETS}"
+                )

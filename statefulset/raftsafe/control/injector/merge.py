@@ -1,0 +1,229 @@
+"""Merges a pod's raftsafe annotations with those translated from Vault's. Pure.
+
+Both apply. In a conflict the raftsafe annotation wins, and a warning names what is ignored.
+
+Earlier releases run two kinds of pods without Vault's files: those with `raftsafe.io/render`, and those whose
+`agent-inject` is not spelled "true". For these pods Vault's files are optional, so that they neither delay the pod nor
+replace one of its files.
+
+Each of *Vault's files* is a rendered file. A secret's *own files* are those that it gets without a rule. A pod is
+*nonstandard* if its `agent-inject` is true but not spelled "true". It may get a second mount, at the *plain path*, in
+which Vault's files do not replace the own files.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import Final
+
+from raftsafe.control.injector import pods, vault, verify
+from raftsafe.control.injector.annotations import (
+    DEFAULT_PATH,
+    DEFAULT_REQUESTS,
+    PREFIX,
+    InvalidOption,
+    Options,
+    PodDenied,
+    parse_quantity,
+    qualified_name,
+    read_options,
+)
+from raftsafe.control.injector.pods import Pod
+from raftsafe.sidecar.settings import render_rules
+from raftsafe.sidecar.settings.render_rules import MAX_RULES, RenderRule
+from raftsafe.sidecar.wire import names
+
+_RENDER: Final = PREFIX + "render"
+_SECRETS: Final = PREFIX + "secrets"
+_RESOURCES: Final = PREFIX + "resources"
+_ORIGINS: Final = {**vault.EQUIVALENTS, "agent-pre-populate-only": "mode", "agent-run-as-same-user": "user"}
+"""The raftsafe annotation that each Vault annotation sets, both without their prefix."""
+
+
+def merge_options(
+    pod: Pod, annotations: Mapping[str, str], translated: Mapping[str, str], namespace: str
+) -> tuple[Options, list[str]]:
+    """Return the pod's options and warnings. `translated` is the result of `vault.translate`. Raises PodDenied."""
+    check = verify.translate(pod, annotations)
+    options, warnings = _merge(pod, check.annotations, translated, namespace)
+    return replace(options, environment={**options.environment, **check.environment}), [*warnings, *check.warnings]
+
+
+def _merge(
+    pod: Pod, annotations: Mapping[str, str], translated: Mapping[str, str], namespace: str
+) -> tuple[Options, list[str]]:
+    if not translated:
+        return read_options(annotations, namespace), []
+    options = _read_combined(annotations, translated, namespace)
+    warnings = list(_override_warnings(annotations, translated))
+    if _RESOURCES in annotations and _RESOURCES in translated:
+        options = _merge_resources(options, translated[_RESOURCES], warnings)
+    vault_files = [render_rules.parse(json.dumps([rule]))[0] for rule in json.loads(translated.get(_RENDER, "[]"))]
+    nonstandard, optional = _compatibility(annotations, options)
+    listed_secrets = options.secrets
+    if nonstandard:
+        options = _keep_earlier_behavior(options, annotations, namespace)
+        also = f" and {options.plain_path}" if options.plain_path else ""
+        warnings.append(
+            f'{vault.VAULT}agent-inject is not spelled "true": the files are in {options.path}{also}, and Vault\'s '
+            'annotations do not limit its secrets; write "true", or remove it'
+        )
+    if optional:
+        vault_files = _compatible_files(
+            options, vault_files, listed_secrets if _RENDER in annotations else None, namespace, warnings
+        )
+    if nonstandard and not options.plain_path:
+        warnings += (
+            f"Vault's file {rule.path} replaces the secret's own files; remove Vault's annotations to get those"
+            for rule in vault_files
+            if f"{namespace}/{rule.path}" in rule.secrets
+        )
+    # A pod with more files is denied later.
+    vault_files[:MAX_RULES] = [_drop_unreadable_mode(pod, options, rule, warnings) for rule in vault_files[:MAX_RULES]]
+    environment = dict(options.environment)
+    if vault_files:
+        environment["SAFE_RENDER"] = render_rules.unparse((*options.rules, *vault_files))
+    if vault_files and optional:
+        environment["SAFE_OPTIONAL_FILES"] = ",".join(rule.path for rule in vault_files)
+        environment |= {"SAFE_PLAIN_VIEW": "true"} if options.plain_path else {}
+    return replace(options, environment=environment), warnings
+
+
+def _compatibility(annotations: Mapping[str, str], options: Options) -> tuple[bool, bool]:
+    """Return whether the pod is nonstandard, and whether Vault's files are optional; see the module's docstring."""
+    if options.only_referenced:  # earlier releases deny such a pod, so there is no behavior to keep
+        return False, False
+    nonstandard = vault.has_nonstandard_inject(annotations)
+    return nonstandard, nonstandard or _RENDER in annotations
+
+
+def _read_combined(annotations: Mapping[str, str], translated: Mapping[str, str], namespace: str) -> Options:
+    """Parse both sets of annotations, except for Vault's files. A denial also names the Vault annotation that caused
+    it, since the pod does not have the translated one.
+    """
+    try:
+        return read_options({**translated, **annotations, _RENDER: annotations.get(_RENDER, "")}, namespace)
+    except InvalidOption as denied:
+        origins = [
+            vault.VAULT + origin
+            for origin, name in (_ORIGINS | dict.fromkeys(vault.RESOURCES, "resources")).items()
+            if vault.VAULT + origin in annotations and PREFIX + name not in annotations and name == denied.name
+        ]
+        raise PodDenied(f"{denied}; it is set by {', '.join(origins)}" if origins else str(denied)) from None
+
+
+def _override_warnings(annotations: Mapping[str, str], translated: Mapping[str, str]) -> Iterator[str]:
+    """Yield a warning for each Vault annotation that a raftsafe annotation overrides."""
+    for origin, name in _ORIGINS.items():
+        key = PREFIX + name
+        if (
+            annotations.get(vault.VAULT + origin, "").strip()
+            and key in translated
+            and annotations.get(key, translated[key]) != translated[key]
+        ):
+            yield f"{vault.VAULT}{origin} is ignored: {key} takes precedence"
+
+
+def _merge_resources(options: Options, vault_resources: str, warnings: list[str]) -> Options:
+    """Add Vault's requests and limits to `options`. Skip, with a warning, any that is invalid, is overridden or would
+    put a limit below its request.
+    """
+    for item in vault_resources.split(","):
+        try:
+            parsed = read_options({_RESOURCES: item}, "")
+        except PodDenied:
+            parsed = Options()
+        combined = replace(
+            options, requests={**parsed.requests, **options.requests}, limits={**parsed.limits, **options.limits}
+        )
+        is_not_overridden = (
+            parsed.requests.items() <= combined.requests.items() and parsed.limits.items() <= combined.limits.items()
+        )
+        if parsed != Options() and is_not_overridden and _limits_cover_requests(combined):
+            options = combined
+        else:
+            warnings.append(f"Vault's annotation for {item[:60]} is ignored: {_RESOURCES} takes precedence")
+    return options
+
+
+def _limits_cover_requests(options: Options) -> bool:
+    """Return whether each of the sidecar's limits is zero or at least its request."""
+    requests = {**DEFAULT_REQUESTS, **options.requests}
+    return all(
+        parse_quantity(requests.get(resource, "0")) <= parse_quantity(limit)
+        for resource, limit in options.limits.items()
+        if parse_quantity(limit)
+    )
+
+
+def _keep_earlier_behavior(options: Options, annotations: Mapping[str, str], namespace: str) -> Options:
+    """Extend `options` with the secrets, containers and path that the pod gets from a release that ignores its Vault
+    annotations.
+    """
+    if not _limits_cover_requests(options):
+        raise PodDenied("a limit of the sidecar is below its request")
+    without_vault = read_options(annotations, namespace)
+    environment = without_vault.environment  # Vault's annotations contribute only secrets and files to it
+    # With `env`, every container that gets the files needs a command, so do not add containers. No release supports
+    # `env` and also ignores this pod's Vault annotations.
+    receivers = options.containers if "SAFE_ENV" in environment else without_vault.containers
+    if without_vault.path != DEFAULT_PATH or pods.overlap(pods.resolve_path(options.path), DEFAULT_PATH):
+        return replace(options, environment=environment, containers=receivers)
+    return replace(options, environment=environment, plain_path=DEFAULT_PATH, plain_containers=receivers)
+
+
+def _compatible_files(
+    options: Options, files: list[RenderRule], protected: tuple[str, ...] | None, namespace: str, warnings: list[str]
+) -> list[RenderRule]:
+    """Return the Vault files that can be added to the pod's rendered files, and add a warning for those that cannot.
+
+    `protected` names the secrets whose own files must not be replaced: all if it is empty, none if it is None.
+    """
+    accepted: list[RenderRule] = []
+    own_rules = (*options.rules, *render_rules.parse_env(options.environment.get("SAFE_ENV", "")).values())
+    requested = set(options.secrets)
+    kept = set(protected or ())
+    for rule in files:
+        # `owner` is the secret whose own files would be at this path.
+        (secret,) = rule.secrets
+        owner = f"{namespace}/{rule.path.partition('/')[0]}"
+        conflict = next(
+            (existing for existing in (*own_rules, *accepted) if pods.overlap(existing.path, rule.path)), None
+        )
+        if (
+            conflict
+            and conflict.path == rule.path
+            and secret in [qualified_name(name, namespace) for name in conflict.secrets]
+        ):
+            continue  # the same file in another format, as the warning about Go templates advises
+        if conflict:
+            cause = f"the rendered file {conflict.path} uses its path"
+        elif requested and secret not in requested:
+            cause = f"{secret} is not in {_SECRETS}"
+        elif protected is not None and (owner in kept if kept else names.is_secret(owner)):
+            cause = f"it would replace the files of {owner}; to do that, add {rule.path}=json:{secret} to {_RENDER}"
+        elif len(own_rules) + len(accepted) >= MAX_RULES:
+            cause = f"a pod has at most {MAX_RULES} rendered files"
+        else:
+            accepted.append(rule)
+            continue
+        warnings.append(f"Vault's file {rule.path} is not written: {cause}")
+    return accepted
+
+
+def _drop_unreadable_mode(pod: Pod, options: Options, rule: RenderRule, warnings: list[str]) -> RenderRule:
+    """Return the rule without its `agent-inject-perms` mode if the spec shows that no container could read the file."""
+    mode = rule.mode
+    targets = pods.targets(pod, options.containers)
+    if mode is None or any(pods.user(pod, container) is None for container in targets):
+        return rule
+    owner = pods.sidecar_user(pod, options)
+    if not all(pods.may_not_read(pod, options, container, mode, owner) for container in targets):
+        return rule
+    warnings.append(
+        f"Vault's file {rule.path} has mode {options.file_mode:04o}, because no container could read it with "
+        f"{mode:04o}; set {PREFIX}user to the application's user"
+    )
+    return rule._replace(mode=None)

@@ -1,1 +1,0 @@
-"""The release script, `python -m statefulset.release`. It runs in a Git checkout."""

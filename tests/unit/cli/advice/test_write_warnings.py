@@ -1,0 +1,160 @@
+"""What `safe` says about a write that reaches no application, because of a mistyped name or an ignored input."""
+
+from __future__ import annotations
+
+import functools
+import json
+
+import pytest
+
+from raftsafe.client.advice.near_misses import near_miss
+from raftsafe.client.canaries import describe_skipped
+from raftsafe.client.rollouts.kept_values import kept_values
+from raftsafe.model.api.answers import CanaryWorkload, FieldSize, History, Version
+from raftsafe.model.field_changes import UNREAD, Reading, unread_field
+
+from ....fakes.safe_command import shell
+from ..node_view import NAME, kubernetes
+
+__all__ = ["kubernetes"]  # fixtures
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def keyed(safe, kubernetes):
+    """Writes version 2 with three fields. Returns a function that adds a pod with this `raftsafe.io/env`."""
+    assert safe("put", NAME, "--from-env-file", "-", stdin=b"API_KEY=old\nUSER=app\nNOTE=text\n").code == 0
+
+    def add(env, version=2):
+        kubernetes.add(notify="restart", version=version)
+        kubernetes.lists["pods"][-1]["spec"]["initContainers"][0]["env"].append({"name": "SAFE_ENV", "value": env})
+
+    return add
+
+
+def warnings(done):
+    assert done.code == 0, done.error
+    return [line for line in done.error.splitlines() if line.startswith("warning: ")]
+
+
+def patch(safe, fields, *options):
+    return warnings(safe("patch", NAME, "--from-env-file", "-", *options, stdin=fields.replace(" ", "\n").encode()))
+
+
+@pytest.mark.parametrize("env", ["db:API_KEY", "db:*"])
+@pytest.mark.parametrize("command", ["put", "patch"])
+def test_near_miss_is_named_even_if_the_write_then_fails(safe, keyed, command, env):
+    keyed(env)
+    done = safe(command, NAME, "--field", "APIKEY", "--if-version", "9", stdin=b"new")
+    assert done.code != 0 and "the field APIKEY of payments/db; did you mean API_KEY?" in done.error.splitlines()[0]
+
+
+def test_only_the_unread_field_of_a_write_is_named(safe, keyed):
+    keyed("db:API_KEY")
+    keyed("db:USER")
+    assert patch(safe, "API_KEY=new USER=bob") == []
+    unread = "warning: no running pod reads the field NOTE of payments/db: pods read API_KEY, USER"
+    assert patch(safe, "API_KEY=new NOTE=next") == [unread]
+    put = functools.partial(safe, "put", NAME, "--from-env-file", "-")
+    assert warnings(put(stdin=b"API_KEY=newer\nUSER=bob\nNOTE=next\n")) == []
+    assert warnings(put(stdin=b"API_KEY=newer\nUSER=bob\nNOTE=longer\n")) == [unread]
+
+
+def test_history_keeps_the_key_after_a_change_of_an_unread_field(safe, keyed):
+    patch(safe, "NOTE=next")
+    keyed("db:API_KEY", version=3)
+    advice = safe("history", NAME, "--pods").text.splitlines()[-2]
+    assert advice.startswith("an older value is still needed: pods still use the value that API_KEY had")
+
+
+def test_without_a_comparison_a_field_of_the_same_size_may_be_in_use():
+    def version(number, **sizes):
+        return Version(version=number, created_ms=1, fields=tuple(FieldSize(name=k, size=v) for k, v in sizes.items()))
+
+    def kept(**sizes):
+        versions = (version(2, **sizes), version(1, API_KEY=3, USER=3))
+        return kept_values(History(name=NAME, deleted=False, versions=versions), [Reading()])
+
+    assert kept(API_KEY=4, USER=4) is None
+    assert kept(API_KEY=3, USER=4).describe_use() == "pods may still use the value that API_KEY had before version 2"
+    assert kept(API_KEY=3, USER=3, APIKEY=3).mistake.endswith("did you mean API_KEY?")
+
+
+def test_status_lists_unread_fields_apart_from_workloads():
+    field = CanaryWorkload(workload=unread_field(NAME, "APIKEY"), reason=UNREAD)
+    assert describe_skipped([field]) == ["untried fields, which no pod is known to read: APIKEY"]
+    paused = CanaryWorkload(workload="payments/Deployment/web", reason="paused")
+    assert describe_skipped([paused, field])[0] == f"did not try it: {paused.description}"
+
+
+def test_new_field_is_untried_in_a_pod_that_gets_all(safe, keyed):
+    keyed("db:*")
+    keyed("db:*")
+    assert patch(safe, "REGION=eu") == []
+    assert patch(safe, "NOTE=other", "--canary") == []
+    (warning,) = patch(safe, "ZONE=a", "--canary")
+    assert "ZONE of payments/db, so the canary does not try it: a pod that gets all fields is assumed" in warning
+
+
+def test_dry_run_warns_like_the_real_one(safe, keyed, tmp_path):
+    keyed("db:API_KEY")
+    fields = {"API_KEY": "old", "APIKEY": "new", "USER": "app", "NOTE": "text"}
+    (tmp_path / "db.json").write_text(json.dumps({"secrets": {NAME: {"fields": fields}}}))
+    for options in (["--dry-run"], []):
+        (warning,) = warnings(safe("apply", "-f", str(tmp_path / "db.json"), *options))
+        assert "the field APIKEY of payments/db; did you mean API_KEY?" in warning
+    assert warnings(safe("apply", "-f", str(tmp_path / "db.json"))) == []
+
+
+@pytest.mark.parametrize(
+    ("fields", "may_go", "expected"),
+    [
+        ("APIKEY=new", False, "pods still use the value that API_KEY, NOTE, USER had before version 3: APIKEY is"),
+        ("APIKEY=new USER=new", False, "did you mean API_KEY?"),
+        ("REGION=eu", False, "no pod is known to read REGION, so that change is untried"),
+        ("USER=new", True, "you can revoke any other value of USER; pods"),
+        ("USER=new API_KEY=old", True, "pods still use the value that API_KEY, NOTE had before version 3"),
+        ("USER=new API_KEY=new NOTE=next", True, "you can revoke any other value"),
+    ],
+)
+def test_history_keeps_the_values_that_a_change_left_in_use(safe, keyed, fields, may_go, expected):
+    patch(safe, fields)
+    keyed("db:*", version=3)
+    advice = safe("history", NAME, "--pods").text.splitlines()[-1 if may_go else -2]
+    assert expected in advice and ("you can revoke" in advice) is may_go
+    assert json.loads(safe("history", NAME, "--pods", "--json").text)["older"]["may_go"] is may_go
+
+
+def test_canary_for_a_new_name_suggests_the_existing_one(safe):
+    assert warnings(safe("put", "payments/stripe", stdin=b"one")) == []
+    (warning,) = warnings(safe("put", "payments/strpie", "--canary", stdin=b"two"))
+    assert "payments/strpie does not exist" in warning and warning.endswith("did you mean payments/stripe?")
+    assert warnings(safe("put", "payments/mail", "--canary", stdin=b"two"))[0].endswith("its name and namespace")
+    assert warnings(safe("put", "payments/new", "--canary", "--if-version", "0", stdin=b"two")) == []
+
+
+@pytest.mark.parametrize(
+    ("line", "warns"),
+    [
+        ("printf key | safe put a/b --generate", True),
+        ("(sleep 3; printf key) | safe put a/b --generate --field key", True),
+        ("printf key >input; safe put a/b --generate <input", True),
+        ("safe put a/b --generate </dev/null", False),
+        ("true | safe put a/b --generate", False),
+        ("printf app | safe put a/b --field user --generate key=bytes:32", False),
+        ("printf A=b | safe put a/b --from-env-file /dev/stdin --generate key=bytes:32", False),
+    ],
+)
+def test_generate_warns_of_input_that_it_ignores(safe, line, warns, pytestconfig):
+    safe.env["PYTHONPATH"] = str(pytestconfig.rootpath)
+    done = shell(safe, line)
+    assert done.returncode == 0 and (b"warning: standard input is ignored" in done.stderr) is warns
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [("apikey", "API_KEY"), ("pasword", "password"), ("KEY_2", ""), ("tls.key", ""), ("API_URL", ""), ("KEY_1", "")],
+)
+def test_near_miss(typed, meant):
+    assert near_miss(typed, ["API_KEY", "password", "KEY_1", "tls.crt"]) == meant

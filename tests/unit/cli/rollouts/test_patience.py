@@ -1,0 +1,66 @@
+"""How long `safe rollout status --wait` follows a canary, and what it shows meanwhile. The clock is simulated."""
+
+from __future__ import annotations
+
+import time
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+
+from raftsafe.cli.commands import rollout
+from raftsafe.client.merge import Rollout
+from raftsafe.client.rollouts import rollouts
+from raftsafe.model.api.answers import Canary, CanaryWorkload, Standing
+from raftsafe.sidecar.wire import reasons
+
+from ....fakes.answers import made
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize(
+    ("reason", "options", "code", "seconds", "shown"),
+    [
+        ("observed", (), 0, 900, "did not try it: Deployment shop/batch was paused"),
+        ("observed", ("--timeout", "60"), 3, 60, "waiting: Deployment shop/web is being observed"),
+        ("pending", (), 3, 360, "waiting: Deployment shop/web has a pod that has yet to start"),
+        ("pending paused stalled", (), 3, 360, "waiting: Deployment shop/web has a pod that has yet to start"),
+    ],
+)
+def test_wait_lasts_as_long_as_the_canary_makes_progress(safe, monkeypatch, reason, options, code, seconds, shown):
+    assert safe("put", "shop/db", stdin=b"one").code == 0
+    slept = []
+
+    def ask(client, name):
+        if sum(slept) >= 900:
+            return Rollout(
+                name, 2, [], [], skipped=[made(CanaryWorkload, workload="shop/Deployment/batch", reason="paused")]
+            )
+        waiting = [made(CanaryWorkload, workload="shop/Deployment/web", reason=each) for each in reason.split()]
+        return Rollout(name, 2, [], [], canary=made(Canary, state="running"), waiting=waiting)
+
+    monkeypatch.setattr(rollouts, "ask", ask)
+    monkeypatch.setattr(
+        rollout, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append, time=time.time)
+    )
+    done = CliRunner().invoke(rollout.status, ["shop/db", "--wait", *options], env=safe.env, catch_exceptions=False)
+    assert (done.exit_code, sum(slept)) == (code, seconds) and shown in done.output, done.output
+
+
+@pytest.mark.parametrize(("arrives_after", "seconds", "shown"), [(1, 1, "1 of 1 pod has"), (99, 5, "0 of 1 pod has")])
+def test_wait_gives_an_undo_a_moment_to_arrive(safe, monkeypatch, arrives_after, seconds, shown):
+    assert safe("put", "shop/db", stdin=b"one").code == 0
+    slept = []
+
+    def ask(client, name):
+        version, reason = (3, "") if sum(slept) >= arrives_after else (2, reasons.POD_BEHIND)
+        pod = made(Standing, connected=True, counts=True, version=version, reason=reason)
+        return Rollout(name, 3, [pod], [], canary=made(Canary, state="undone"))
+
+    monkeypatch.setattr(rollouts, "ask", ask)
+    monkeypatch.setattr(
+        rollout, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append, time=time.time)
+    )
+    done = CliRunner().invoke(rollout.status, ["shop/db", "--wait"], env=safe.env, catch_exceptions=False)
+    assert (done.exit_code, sum(slept)) == (1, seconds) and shown in done.stdout, done.output

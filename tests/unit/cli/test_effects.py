@@ -1,0 +1,141 @@
+"""What `safe` prints about a canary or rotation in progress, against a real admin API."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from raftsafe.client import appliers
+from raftsafe.node.api import views
+from raftsafe.node.store.applier import Applying
+
+pytestmark = pytest.mark.slow
+
+NAME = "payments/db"
+ROTATING = ("--generate", "key=bytes:16", "--rotate-every", "30d", "--overlap", "1h")
+
+
+@pytest.fixture
+def notes(safe, server):
+    """Runs a command on the secret, and returns its standard error."""
+
+    def run(command, *options, stdin=b""):
+        result = safe(*command.split(), NAME, *options, stdin=stdin)
+        assert result.code == 0, result.error
+        return json.loads(result.out) if "--json" in options else result.error
+
+    run("put", *ROTATING)
+    return run
+
+
+def test_patch_during_a_canary_says_that_it_is_on_trial(notes):
+    notes("put", *ROTATING, "--canary")
+    assert "has joined the canary" in notes("patch", "--field", "password", stdin=b"new")
+    assert notes("patch", "--field", "password", "--json", stdin=b"newer")["in_progress"] == {"canary": "joined"}
+    assert "the canary of payments/db continues; pods outside the canary get version 5" in notes("rotate", "--now")
+    assert "is cancelled, and version 6 is discarded" in notes("put", stdin=b"for all")
+
+
+def test_commands_during_a_rotation_say_what_became_of_it(notes):
+    notes("rotate")
+    assert "the rotation of payments/db continues" in notes("grant", "payments/api")
+    assert "the rotation of payments/db is paused" in notes("delete")
+    assert "the rotation of payments/db continues" in notes("undelete")
+    assert "is cancelled, and its new value is discarded" in notes("rollback")
+
+
+def test_apply_says_that_it_cancels_a_canary(notes, safe):
+    notes("put", "--canary", stdin=b"on trial")
+    result = safe("apply", "-f", "-", stdin=b"secrets: {payments/db: {fields: {value: declared}}}")
+    assert "the canary of payments/db is cancelled, and version 2 is discarded" in result.error
+
+
+def test_rollback_warns_that_it_brings_back_a_replaced_key(notes):
+    notes("rotate", "--now")
+    assert "warning: this brings back a retired or replaced value in key, " in notes("rollback")
+    notes("patch", "--field", "password", stdin=b"new")
+    assert "brings back" not in notes("rollback")
+
+
+def test_rollback_says_what_became_of_the_rotation_settings(notes):
+    notes("put", stdin=b"a mistake")
+    assert "rotation settings of that version apply again" in notes("rollback")
+    assert "no longer generates or rotates" in notes("rollback")
+
+
+def test_shorter_period_says_that_a_rotation_is_due(notes, server, monkeypatch):
+    in_two_days = server.node.clock.wall_ms() + 2 * 86_400_000
+    monkeypatch.setattr(server.node.clock, "wall_ms", lambda: in_two_days)
+    assert "is due" not in notes("patch", "--rotate-every", "7d")
+    assert "a rotation of payments/db is due" in notes("patch", "--rotate-every", "1d")
+
+
+def test_rollback_of_a_canary_does_not_advise_going_further_back(notes):
+    notes("put", *ROTATING, "--canary")
+    assert "further back" not in notes("rollback")
+
+
+def test_undone_canary_names_who_undid_it_once(notes, safe):
+    notes("put", *ROTATING, "--canary")
+    notes("rollout undo")
+    assert "the canary of version 2 was undone by " in safe("get", NAME).text
+
+
+LATER = json.dumps({"secrets": {NAME: {"fields": {"value": "declared"}, "not-before": "2099-01-01"}}}).encode()
+
+
+@pytest.mark.parametrize(
+    ("line", "warns"),
+    [
+        ("put NAME --not-before 2h", True),
+        ("patch NAME --not-before 2h", True),
+        ("patch NAME --field user --not-before 2h", True),
+        ("apply -f -", True),
+        ("apply -f - --dry-run", True),
+        ("put NAME --not-before 2020-01-01", False),
+        ("put NAME --not-before 2h --canary", False),
+        ("put NAME --not-before 2h --applier payments/applier", False),
+        ("put payments/new --not-before 2h", False),
+    ],
+)
+def test_write_for_a_later_time_warns_if_pods_lose_their_version(notes, safe, server, line, warns):
+    result = safe(*line.replace("NAME", NAME).split(), stdin=LATER)
+    assert result.code == 0, result.error
+    assert (" lose it until " in result.error) == warns
+    has_value = server.node.store.get(NAME).released().is_valid(server.node.clock.wall_ms())
+    assert has_value == (not warns or "--dry-run" in line)
+
+
+@pytest.mark.parametrize("command", ["apply", "patch"])
+def test_later_time_warns_although_the_change_joins_a_canary(notes, safe, command):
+    def apply(date):
+        declared = {"fields": {"value": "tried"}, "canary": True, "not-before": date}
+        return safe("apply", "-f", "-", stdin=json.dumps({"secrets": {NAME: declared}}).encode()).error
+
+    assert " lose it until " not in apply("2099-01-01" if command == "apply" else "never")
+    said = (
+        apply("2099-02-01") if command == "apply" else notes("patch", "--field", "x", "--not-before", "1h", stdin=b"x")
+    )
+    assert "has joined the canary" in said and " lose it until " in said
+    assert "also those outside the canary" in said and "its values are on trial" in said
+
+
+def test_advice_for_an_applier_without_overlap_keeps_the_written_password(notes, safe, server):
+    notes("patch", "--applier", "payments/applier")
+    warning = notes("put", "--field", "key", stdin=b"chosen")
+    assert "refuses" in warning and "--generate FIELD=PATTERN --overlap DURATION" in warning
+    stalled = replace(server.node.store.get(NAME), grants=("payments/*",), applying=Applying(1, 1, 1, "unhealthy"))
+    assert "may need the fields of an overlap" in appliers.describe_wait(views.secret(stalled, None))
+    notes("patch", *ROTATING)
+    assert server.node.value(NAME)["key"] == b"chosen"
+    stalled = replace(stalled, attributes=server.node.store.get(NAME).attributes)
+    assert "may need the fields" not in appliers.describe_wait(views.secret(stalled, None))
+
+
+def test_forced_overlap_does_not_claim_that_all_pods_have_moved(notes, safe):
+    for options in ((), ("--force",), ("--force",)):
+        notes("rotate", *options)
+    shown = safe("get", NAME).text
+    assert "the replaced value is dropped at" in shown and "all pods" not in shown

@@ -1,0 +1,94 @@
+"""A mistaken command line gets an error that says what to type instead, and that repeats no possible value."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftsafe.cli.run import run
+
+
+@pytest.fixture
+def error_of(capfd):
+    def type_in(typed):
+        assert run(typed.split()) == 2
+        return capfd.readouterr().err
+
+    return type_in
+
+
+@pytest.mark.parametrize(
+    ("typed", "expected"),
+    [
+        ("put a/b --canary --wait", "`safe put` has no option --wait; run `safe rollout status NAME --wait`"),
+        ("rotate a/b --wait", "`safe rotate` has no option --wait; run `safe rollout status NAME --wait`"),
+        ("put a/b --dry-run", "`safe put` has no option --dry-run"),
+        ("put a/b --dry-run=server", "`safe put` has no option --dry-run"),
+        ("delete a/b --yes", "`safe delete` has no option --yes"),
+        ("rollout undo a/b --force", "`safe rollout undo` has no option --force"),
+        ("get a/b -f hunter2", "`safe get` has no option -f (did you mean --field?)"),
+        ("list --field=hunter2", "`safe list` has no option --field"),
+        ("--json list", "`safe` has no option --json; put it after the command"),
+        ("rollout --wait status a/b", "`safe rollout` has no option --wait; put it after the command"),
+    ],
+)
+def test_an_option_of_another_command_is_named(error_of, typed, expected):
+    error = error_of(typed)
+    assert expected in error
+    assert "hunter2" not in error and "a value is never an argument" not in error
+
+
+@pytest.mark.parametrize("word", ["--hunter2", "--wait2", "-fhunter2", "-Q"])
+def test_any_other_word_is_only_counted(error_of, word):
+    error = error_of(f"undelete a/b {word}")
+    assert "`safe undelete` has no such option (the second word after the command is not repeated here" in error
+    assert word not in error and " -f" not in error
+
+
+@pytest.mark.parametrize("command", ["get db", "put db", "delete db", "rollout status db", "grant db demo/web"])
+@pytest.mark.parametrize("option", ["-n demo", "-ndemo", "--namespace=demo"])
+def test_a_namespace_before_the_command_is_moved_behind_it(error_of, option, command):
+    assert "put `-n demo` after the command" in error_of(f"{option} {command}")
+
+
+@pytest.mark.parametrize("command", ["seal db", "sidecars --secret db"])
+def test_a_command_without_a_namespace_option_needs_the_full_name(error_of, command):
+    assert "write the secret as demo/NAME" in error_of(f"-n demo {command}")
+
+
+@pytest.mark.parametrize("typed", ["get db", "--store-namespace other get db", "-n demo get Hunter2", "get Db -n a"])
+def test_another_wrong_name_is_not_blamed_on_the_place_of_the_namespace(error_of, typed):
+    error = error_of(typed)
+    assert "expected NAMESPACE/NAME" in error and "after the command" not in error
+
+
+@pytest.mark.parametrize(
+    ("typed", "expected"),
+    [
+        ("read a/b", "`safe get`"),
+        ("kv put a/b key=hunter2", "`safe get`, `safe put`"),
+        ("login hunter2", "uses your kubeconfig"),
+        ("unseal hunter2", "need no unsealing"),
+        ("operator unseal hunter2", "need no unsealing"),
+        ("completion bash", "_SAFE_COMPLETE=bash_source"),
+        ("rename a/b a/c", "moving.md#rename-a-secret"),
+        ("mv a/b a/c", "moving.md#rename-a-secret"),
+        ("cp a/b a/c", "--if-version 0"),
+        ("env a/b", "`safe run "),
+        ("diff a/b", "`safe history NAME`"),
+        ("prune", "`safe list --unused`"),
+        ("ptu a/b", "`safe put`"),
+        ("delte a/b", "`safe delete`"),
+        ("undo a/b", "`safe rollout undo`"),
+        ("promote a/b", "`safe rollout promote`"),
+        ("rollout history a/b", "`safe history`"),
+        ("rollout restart a/b", "`kubectl rollout restart`"),
+    ],
+)
+def test_a_command_of_another_tool_gets_advice(error_of, typed, expected):
+    error = error_of(typed)
+    assert expected in error and "hunter2" not in error
+
+
+@pytest.mark.parametrize("word", ["reload", "release", "repair", "merge", "review"])
+def test_another_word_is_not_taken_for_a_typo(error_of, word):
+    assert "did you mean" not in error_of(word)

@@ -1,0 +1,161 @@
+"""Each outcome and each advice says what it rests on, and each wait names what it is for."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+
+from raftsafe.cli.commands import rollout
+from raftsafe.sidecar.wire.messages import Report
+
+from .node_view import NAME, kubernetes
+
+__all__ = ["kubernetes"]  # fixtures
+
+pytestmark = pytest.mark.extended
+
+WEB = "StatefulSet payments/web"
+
+
+@pytest.fixture
+def passed(safe, server, kubernetes):
+    """A cluster in which version 2 has passed its canary in one well-configured workload."""
+    assert safe("put", NAME, stdin=b"two").code == 0
+    vars(server.node.services)["passed_version"] = lambda record: 2
+    kubernetes.add("good", "restart", version=2)
+    return kubernetes
+
+
+def test_pass_claims_only_health_and_the_advice_asks_for_a_request(safe, passed):
+    done = safe("rollout", "status", NAME, "--wait")
+    outcome = f"passed: pods stayed healthy. Before you revoke the old value: safe history {NAME} --pods"
+    assert (done.code, done.text.splitlines()[-1]) == (0, outcome)
+    evidence, exceptions, verdict = safe("history", NAME, "--pods").text.splitlines()[-3:]
+    assert evidence.startswith("all pods have version 2 since ") and evidence.endswith("started with it")
+    assert exceptions == "not visible here: an old value in an application's memory, or in a pod in mode init"
+    assert verdict == "once a request that uses version 2 has succeeded, you can revoke any other value"
+
+
+def add_port_probe(cluster):
+    cluster.add(notify="restart", version=2)
+    cluster.lists["pods"][-1]["spec"]["containers"][0]["readinessProbe"] = {"tcpSocket": {}}
+
+
+UNPROVED = {
+    "port probe": (add_port_probe, f"{WEB} (its probe only opens a port)"),
+    "no probe": (lambda cluster: cluster.add(notify="restart", probe=False, version=2), f"{WEB} (it has no readiness"),
+    "signal": (lambda cluster: cluster.add(notify="signal", version=2), f"{WEB} (a reload that fails"),
+    "reload": (lambda cluster: cluster.add(notify="http", version=2), f"{WEB} (nothing checks it"),
+    "CronJob": (lambda cluster: cluster.add_workload("cronjobs", "report"), "CronJob payments/report (a canary starts"),
+    "no pod": (lambda cluster: cluster.add_workload("statefulsets", "web", replicas=0), f"{WEB} (it has no running"),
+    "file": (lambda cluster: cluster.add(version=2), f"{WEB} (it only receives the file)"),
+    "init": (lambda cluster: cluster.add(mode="init"), f"{WEB} (it has no sidecar)"),
+}
+
+
+@pytest.mark.parametrize("case", UNPROVED)
+def test_what_a_put_warns_of_makes_the_pass_partial_and_stands_above_the_advice(safe, passed, case):
+    add, named = UNPROVED[case]
+    add(passed)
+    done = safe("rollout", "status", NAME, "--wait")
+    *above, outcome = done.text.splitlines()
+    (line,) = (line for line in above if line.startswith("not proved: "))
+    assert (done.code, outcome.partition(":")[0]) == (0, "passed in part") and named in line
+    assert json.loads(safe("rollout", "status", NAME, "--json").text)["unproved"] == [line]
+    *above, verdict = safe("history", NAME, "--pods").text.splitlines()
+    assert "you can revoke" not in verdict if case == "file" else line in above and "what is not proved" in verdict
+    assert named.partition(" (")[0] in safe("put", NAME, "--canary", stdin=b"three").error
+
+
+def test_pod_that_has_since_started_with_the_value_is_no_exception(safe, passed):
+    passed.add(version=2, year=2999)
+    assert "not proved" not in safe("history", NAME, "--pods").text
+
+
+def test_version_without_a_canary_has_no_exceptions_in_its_status(safe, passed):
+    assert safe("put", NAME, stdin=b"three").code == 0
+    add_port_probe(passed)
+    assert "not proved" not in safe("rollout", "status", NAME).text
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "is_named"),
+    [
+        ("Deployment", {}, True),
+        ("Deployment", {"minReadySeconds": 90}, False),
+        ("Deployment", {"strategy": {"type": "Recreate"}}, False),
+        ("StatefulSet", {}, False),
+        ("StatefulSet", {"replicas": 2}, True),
+    ],
+)
+def test_put_names_min_ready_seconds_where_it_would_keep_an_old_pod(safe, kubernetes, kind, spec, is_named):
+    kubernetes.spec, kubernetes.permits_evictions = {"replicas": 1, **spec}, False
+    kubernetes.add(notify="restart")
+    if kind == "Deployment":
+        metadata = kubernetes.lists["pods"][0]["metadata"]
+        metadata["labels"] = {"pod-template-hash": "5d8f"}
+        metadata["ownerReferences"][0].update(kind="ReplicaSet", name="web-5d8f")
+    warning = safe("put", NAME, "--canary", stdin=b"two").error.splitlines()[0]
+    assert f"{kind} payments/web cannot try the value in one pod first" in warning
+    assert ("`minReadySeconds: 90`" in warning) == is_named
+
+
+@pytest.mark.parametrize(
+    ("pods", "is_down"),
+    [
+        ([{"notify": "restart", "ready": False}] * 2, True),
+        ([{"verify": True, "unwell": "503"}, {"notify": "restart", "ready": False}], False),
+        ([{"verify": True, "unwell": "503", "ready": False}], True),
+        ([{"notify": "restart", "ready": False}, {"kind": "Job", "mode": "init"}], True),
+        ([{"notify": "restart", "ready": False}, {"notify": "restart"}], False),
+        ([], False),
+    ],
+)
+def test_put_says_that_a_canary_protects_nothing_if_no_pod_works(safe, kubernetes, pods, is_down):
+    for pod in pods:
+        kubernetes.add(**pod)
+    said = safe("put", NAME, "--canary", stdin=b"two").error
+    assert ("a canary protects nothing" in said, f"safe rollout promote {NAME}" in said) == (is_down, is_down)
+
+
+def add_outdated(cluster, name="web", **pod):
+    """Add a pod that has version 2 in its files, and that has started with version 1."""
+    cluster.add(name, "restart", **pod)
+    cluster.lists["pods"][-1]["status"]["containerStatuses"][0]["state"] = {
+        "running": {"startedAt": "1970-01-01T00:00:01Z"}
+    }
+    name = cluster.node.sidecars.all.pop().pod
+    report, pinned = Report(told=1, started={NAME: 1}), frozenset("*")
+    cluster.node.sidecars.add(
+        name, {NAME: 2}, report=report, notify_kind="restart", tries_at_startup=True, pinned=pinned
+    )
+
+
+@pytest.mark.parametrize(
+    ("ready", "spec", "is_stuck"),
+    [(False, {}, True), (True, {}, False), (False, {"podManagementPolicy": "Parallel"}, False)],
+)
+def test_status_names_the_workload_and_how_to_replace_a_pod_that_holds_it_up(
+    safe, kubernetes, monkeypatch, ready, spec, is_stuck
+):
+    assert safe("put", NAME, stdin=b"two").code == 0
+    kubernetes.spec |= spec
+    add_outdated(kubernetes, ready=ready)
+    add_outdated(kubernetes)
+    slept = []
+    monkeypatch.setattr(rollout, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append))
+    done = CliRunner().invoke(rollout.status, [NAME, "--wait", "--timeout", "5"], env=safe.env, catch_exceptions=False)
+    assert done.exit_code == 3 and f"waiting for the restart of {WEB}" in done.stderr.splitlines()[0]
+    assert done.stderr.count("kubectl -n payments delete pod web-0\n") == 2 * is_stuck, "while it waits, and at the end"
+
+
+def test_no_line_says_that_a_restart_ends_the_use_of_a_version(safe, kubernetes):
+    """A container that restarts reads the newest files, and during a canary a new pod gets the old version again."""
+    assert safe("put", NAME, stdin=b"two").code == 0
+    add_outdated(kubernetes)
+    for command in (("rollout", "status", NAME), ("history", NAME, "--pods"), ("sidecars",)):
+        said = safe(*command).text
+        assert "started with" in said and "until it restarts" not in said

@@ -1,0 +1,107 @@
+"""A SafeSecret follows the canary that its secret requires, even if a later spec forgets to ask for it."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftsafe.cli.commands.seal import manifest
+from raftsafe.cli.sealing import seal
+from raftsafe.control.controller.safesecrets import reconcile
+from raftsafe.control.controller.safesecrets.secrets import SecretReconciler
+from raftsafe.kube.api import Api
+from raftsafe.kube.endpoint import in_cluster
+from raftsafe.model.attributes import KEPT
+from raftsafe.node.kube.reviews import User
+
+pytestmark = pytest.mark.slow
+
+KEY = ("raftsafe.io", "safesecrets", "shop", "db")
+CONTROL = "system:serviceaccount:raftsafe:safe-control"
+UNDO = "/v1/secrets/shop/db/undo"
+
+
+@pytest.fixture
+def deploy(api, server, store, monkeypatch):
+    """Replace the whole spec if a value is given, reconcile, and return the reason of the Ready condition."""
+
+    async def authenticate(_token):
+        return User(CONTROL)
+
+    monkeypatch.setattr(server.node.authorizer, "authenticate", authenticate)
+    server.node.authorizer.rights[CONTROL] = {("*", "*", "*", "*")}
+    reconciler = SecretReconciler(Api(in_cluster(*api.found)), store)
+
+    def deploy(value=None, **more):
+        if value is not None:
+            new = manifest("shop/db", seal(server.node.sealing.public, "shop/db", {"pw": value}), (), KEPT, "Delete")
+            api.cluster.put(*KEY[:2], {**(api.cluster.read(*KEY) or new), "spec": new["spec"] | more})
+        reconciler.reconcile("shop/db")
+        return api.cluster.read(*KEY)["status"]["conditions"][0]["reason"]
+
+    assert deploy(b"one", alwaysCanary=True) == "Stored"
+    return deploy
+
+
+def test_spec_that_forgets_it_is_tried_once(deploy, server, store):
+    assert deploy(b"wrong") == "Canary"
+    store.change("POST", UNDO)
+    assert [deploy() for _ in range(3)] == ["CanaryUndone"] * 3
+    assert server.node.value("shop/db") == {"pw": b"one"}
+    assert server.node.store.get("shop/db").version == 3
+
+
+def test_spec_without_a_new_value_stays_ready(deploy):
+    assert deploy(b"one", grants=["web"]) == "Stored"
+
+
+def test_false_turns_it_off_and_delivers_at_once(deploy, server):
+    assert deploy(b"two", alwaysCanary=False) == "Stored"
+    record = server.node.store.get("shop/db")
+    assert record.trying is None
+    assert not record.attributes.always_canary
+
+
+def reasons_of_events(api):
+    return {event["reason"] for event in api.cluster.list("", "events", "shop")}
+
+
+def test_removing_canary_is_no_warning_while_the_secret_requires_one(deploy, api):
+    deploy(b"one", canary=True)
+    deploy(b"one")
+    assert "CanaryRemoved" not in reasons_of_events(api)
+
+
+def test_value_that_bypasses_a_hold_gets_an_event(deploy, api, server):
+    deploy(b"one", grants=["web"])
+    server.node.sidecars.add("web-1", {"shop/db": 1}, namespace="shop", serviceaccount="web", holds=True)
+    deploy(b"two", alwaysCanary=False)
+    deploy(b"two")
+    assert "HoldBypassed" not in reasons_of_events(api)
+    deploy(b"three")
+    assert "HoldBypassed" in reasons_of_events(api)
+
+
+def test_older_controller_is_refused(deploy, server, monkeypatch):
+    monkeypatch.setattr(reconcile, "_has_canary", lambda resource, _stored: bool(resource["spec"].get("canary")))
+    assert deploy(b"wrong") == "Invalid"
+    assert server.node.store.get("shop/db").version == 1
+
+
+@pytest.mark.parametrize("spec", [{}, {"alwaysCanary": False}, {"canary": True}], ids=str)
+@pytest.mark.parametrize("is_hook", [False, True])
+def test_revert_of_an_undone_spec_ends_the_report_of_the_undo(deploy, api, server, store, spec, is_hook):
+    deploy(b"wrong", deletionPolicy="Retain")
+    store.change("POST", UNDO)
+    assert deploy() == "CanaryUndone"
+    if is_hook:
+        api.cluster.delete(KEY)
+    assert deploy(b"one", **spec) == "Stored"
+    assert server.node.store.get("shop/db").canary is None
+    assert server.node.value("shop/db") == {"pw": b"one"}
+
+
+def test_unchanged_spec_does_not_hide_the_undo_of_a_put(deploy, server, store):
+    store.change("PUT", "/v1/secrets/shop/db", {"fields": {"pw": "b3du"}, "canary": True})
+    store.change("POST", UNDO)
+    assert deploy() == "Stored"
+    assert server.node.store.get("shop/db").canary.undone

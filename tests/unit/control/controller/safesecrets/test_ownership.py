@@ -1,0 +1,269 @@
+"""Deleting and recreating a SafeSecret, with a real admin API and the manifests' permissions."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+
+import pytest
+
+from raftsafe.cli.commands.seal import manifest
+from raftsafe.cli.sealing import seal
+from raftsafe.client.errors import UNAVAILABLE, ClientError
+from raftsafe.control.controller.safesecrets.reconcile import FINALIZER, ready_condition
+from raftsafe.control.controller.safesecrets.secrets import SecretReconciler
+from raftsafe.kube.api import Api
+from raftsafe.kube.endpoint import in_cluster
+from raftsafe.model.attributes import KEPT
+
+KEY = ("raftsafe.io", "safesecrets", "shop", "db")
+GENERATE = {"key": "bytes:32"}
+
+
+class Git:
+    def __init__(self, api, server, store, monkeypatch):
+        self.cluster, self.node, self.store, self.monkeypatch = api.cluster, server.node, store, monkeypatch
+        self.reconciler = SecretReconciler(Api(in_cluster(*api.found)), store)
+
+    def declare(self, value=b"git", policy="Delete", sealed_for="shop/db", **spec):
+        resource = manifest("shop/db", seal(self.node.sealing.public, sealed_for, {"pw": value}), (), KEPT, policy)
+        self.cluster.put(*KEY[:2], (self.cluster.read(*KEY) or resource) | {"spec": resource["spec"] | spec})
+
+    def apply(self, *arguments, **spec):
+        self.declare(*arguments, **spec)
+        return self.reconcile()
+
+    def reconcile(self):
+        self.reconciler.reconcile("shop/db")
+        return "{reason}: {message}".format_map(ready_condition(self.cluster.read(*KEY)["status"]))
+
+    def remove(self):
+        """Return whether that has deleted the secret."""
+        self.cluster.delete(KEY)
+        assert self.reconciler.reconcile("shop/db") is None
+        return self.node.store.get("shop/db").deleted
+
+    def put_by_hand(self):
+        """The value has the size of the declared one."""
+        self.store.change("PUT", "/v1/secrets/shop/db", {"fields": {"pw": "b3du"}})
+
+    @contextlib.contextmanager
+    def around_write(self, before=lambda: None, after=lambda: None):
+        send = self.store.send
+
+        def surrounded(*request, **more):
+            before()
+            try:
+                return send(*request, **more)
+            finally:
+                after()
+
+        with self.monkeypatch.context() as patched:
+            patched.setattr(self.store, "send", surrounded)
+            yield
+
+    def crash(self, when):
+        def die():
+            raise SystemExit
+
+        with self.around_write(**{when: die}), pytest.raises(SystemExit):
+            self.reconcile()
+
+    def events(self):
+        return {each["reason"]: each["message"] for each in self.cluster.list("", "events", "")}
+
+
+@pytest.fixture
+def git(api, server, store, monkeypatch):
+    return Git(api, server, store, monkeypatch)
+
+
+# -- whose secret it is --
+@pytest.mark.parametrize("mistake", [{"sealed_for": "staging/db"}, {"expires": "soon"}], ids=["refused", "invalid"])
+def test_removing_a_refused_safesecret_keeps_the_secret(git, mistake):
+    git.put_by_hand()
+    assert git.apply(**mistake).startswith("Invalid")
+    git.put_by_hand()
+    assert not git.remove()
+
+
+@pytest.mark.slow
+def test_removing_a_safesecret_whose_later_spec_was_refused_deletes_the_secret(git):
+    git.put_by_hand()
+    git.apply()
+    assert git.apply(sealed_for="staging/db").startswith("Invalid") and git.remove()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("exists", [False, True])
+def test_write_that_a_crash_kept_from_the_status_counts(git, exists):
+    if exists:
+        git.put_by_hand()
+    git.declare()
+    git.crash("after")
+    assert git.remove()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("when", "spec", "is_written_meanwhile"),
+    [
+        ("before", {}, False),
+        ("before", {"value": b"longer"}, True),
+        ("after", {"sealed_for": "staging/db"}, False),
+        ("after", {"sealed_for": "staging/db"}, True),
+        ("after", {"canary": True}, False),
+    ],
+)
+def test_crash_without_a_settled_write_keeps_the_secret(git, when, spec, is_written_meanwhile):
+    git.put_by_hand()
+    git.declare(**spec)
+    git.crash(when)
+    if is_written_meanwhile:
+        git.put_by_hand()
+    assert not git.remove()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_from_0_8_0", [False, True])
+@pytest.mark.parametrize("outcome", ["running", "undone", "replaced", "passed"])
+def test_first_value_takes_a_secret_over_only_by_passing_its_canary(git, admit, outcome, is_from_0_8_0):
+    git.put_by_hand()
+    assert git.apply(canary=True).startswith("Canary")
+    if is_from_0_8_0:
+        git.cluster.patch(KEY, {"status": {"versionBefore": None}}, "status")
+    if outcome == "passed":
+        admit(4)
+    elif outcome != "running":
+        git.store.change("POST", "/v1/secrets/shop/db/undo")
+        assert git.reconcile().startswith("CanaryUndone")
+    if outcome == "replaced":
+        git.put_by_hand()
+    assert git.remove() == (outcome == "passed")
+
+
+@pytest.mark.slow
+def test_orphaning_deletion_keeps_the_secret(git):
+    git.apply()
+    git.cluster.patch(KEY, {"metadata": {"finalizers": [FINALIZER, "orphan"]}})
+    git.cluster.delete(KEY)
+    git.reconcile()
+    assert git.cluster.read(*KEY)["metadata"]["finalizers"] == ["orphan"] and git.node.value("shop/db")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cause", ["spec", "full volume"])
+@pytest.mark.parametrize("canary", [False, True])
+def test_repeated_refusal_does_not_change_the_resource_and_so_cause_another(git, canary, cause):
+    def refuse():
+        if cause == "full volume":
+            raise ClientError("the volume is full", code="volume_full", exit_code=UNAVAILABLE)
+
+    git.put_by_hand()
+    with git.around_write(before=refuse):
+        git.apply(sealed_for="staging/db" if cause == "spec" else "shop/db", canary=canary)
+        refused = git.cluster.read(*KEY)
+        git.reconcile()
+    assert git.cluster.read(*KEY) == refused
+
+
+# -- Retain --
+@pytest.mark.slow
+def test_finalizer_follows_the_policy_even_if_the_store_refuses(git):
+    git.apply()
+    git.node.authorizer.rights.clear()
+    for policy, finalizers in (("Retain", []), ("Delete", [FINALIZER])):
+        git.apply(policy=policy)
+        assert git.cluster.read(*KEY)["metadata"]["finalizers"] == finalizers
+
+
+@pytest.mark.slow
+def test_recreated_safesecret_follows_the_canary_that_its_predecessor_began(git):
+    git.apply(b"one", "Retain", canary=True, generate=GENERATE)
+    git.apply(b"two", "Retain", canary=True, generate=GENERATE)
+    git.remove()
+    assert git.apply(b"two", "Retain", canary=True, generate=GENERATE).startswith("Canary: version 2")
+    git.store.change("POST", "/v1/secrets/shop/db/undo")
+    assert git.reconcile().startswith("CanaryUndone") and git.node.value("shop/db")["pw"] == b"one"
+
+
+@pytest.mark.slow
+def test_recreated_safesecret_does_not_get_the_status_of_its_predecessor(git):
+    recreations = [lambda: (git.cluster.delete(KEY), git.declare(b"three", "Retain", canary=True))]
+    git.put_by_hand()
+    with git.around_write(after=lambda: recreations and recreations.pop()()):
+        git.apply(b"two", "Retain", canary=True)
+    assert git.reconcile().startswith("Canary: version 3") and git.node.value("shop/db") == {"pw": b"three"}
+
+
+@pytest.mark.slow
+def test_write_is_recorded_although_the_resource_has_changed_meanwhile(git):
+    git.apply(b"one")
+    edits = [{"spec": {"expires": "soon"}}]
+    with git.around_write(after=lambda: edits and git.cluster.patch(KEY, edits.pop())):
+        git.apply(b"two")
+    assert git.cluster.read(*KEY)["status"]["version"] == 2
+
+
+# -- Delete --
+@pytest.mark.slow
+@pytest.mark.parametrize("mishap", ["", "crash", "refusal"])
+@pytest.mark.parametrize("canary", [False, True])
+def test_new_generated_values_are_reported_with_the_command_that_restores_the_old(git, safe, canary, mishap):
+    assert "warning" not in git.apply(generate=GENERATE, canary=canary)
+    old = git.node.value("shop/db")
+    git.remove()
+    if mishap == "refusal":
+        git.apply(sealed_for="staging/db", generate=GENERATE)
+    git.declare(generate=GENERATE, canary=canary)
+    if mishap == "crash":
+        git.crash("after")
+    (command,) = re.findall(r"safe (rollback \S+ --to \d+)", git.reconcile())
+    assert git.node.value("shop/db") != old and command in git.events()["Regenerated"]
+    assert safe(*command.split()).code == 0
+    assert "warning" not in git.reconcile() and git.node.value("shop/db") == old
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("policy", "warns"), [("Delete", True), ("Retain", False)])
+def test_hook_without_retain_gets_an_event(git, policy, warns):
+    git.declare(policy=policy)
+    git.cluster.patch(KEY, {"metadata": {"annotations": {"argocd.argoproj.io/hook": "PreSync"}}})
+    git.reconcile()
+    assert ("RetainNeeded" in git.events()) == warns
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("canary", [False, True])
+@pytest.mark.parametrize(
+    ("exists", "policy", "warns"), [(True, "Delete", True), (True, "Retain", False), (False, "Delete", False)]
+)
+def test_takeover_warns_unless_the_secret_is_retained(git, exists, policy, warns, canary):
+    if exists:
+        git.put_by_hand()
+    ready = git.apply(b"own", policy, canary=canary)
+    assert ready.startswith("Stored")
+    assert ("deletionPolicy: Retain" in ready) == warns
+    assert ("RetainNeeded" in git.events()) == warns
+    assert "warning" not in git.apply(b"own", "Retain", canary=canary)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("annotations", "remedy"),
+    [
+        ({"helm.sh/hook": "pre-install,pre-upgrade"}, "pre-rollback"),
+        ({"helm.sh/hook": "pre-install"}, "pre-upgrade"),
+        ({"helm.sh/hook": "pre-upgrade,pre-rollback", "helm.sh/hook-delete-policy": "hook-succeeded"}, "remove hook-"),
+        ({"helm.sh/hook": "pre-install,pre-upgrade,pre-rollback"}, None),
+        ({"helm.sh/hook": "test", "helm.sh/hook-delete-policy": "hook-succeeded"}, None),
+    ],
+)
+def test_hook_that_helm_skips_or_removes_gets_an_event(git, annotations, remedy):
+    git.declare(policy="Retain")
+    git.cluster.patch(KEY, {"metadata": {"annotations": annotations}})
+    git.reconcile()
+    if remedy:
+        assert remedy in git.events()["UnsafeHook"]
+    else:
+        assert "UnsafeHook" not in git.events()
