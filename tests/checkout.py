@@ -1,7 +1,5 @@
 """The root of this checkout, which a child process needs in order to run `python -m tests.NAME`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -5,8 +5,6 @@ the `real_time` fixture, directly or through another fixture. A remaining test i
 process. A test that is marked `nightly` is also `slow`.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import re

@@ -3,8 +3,6 @@
 The first lane prints as it runs, and the others print after it. Every command runs, also after one has failed.
 """
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import subprocess

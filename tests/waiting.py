@@ -3,8 +3,6 @@
 A time limit is far longer than the wait should take, so that only a failure reaches it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import time

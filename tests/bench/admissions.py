@@ -7,8 +7,6 @@ policies, and what the controller does for the pod. It needs the programs of `te
 Exit code 0 whatever the figures are, 1 if they could not be measured.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import sys
 import tempfile

@@ -11,8 +11,6 @@ results of requests, idempotency keys, purged names, recent and refused tokens, 
 the rise. The rest is mainly freed memory that the allocators still hold.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

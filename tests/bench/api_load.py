@@ -7,8 +7,6 @@ that is never notified. All pods have `notify: restart`, and one of them changes
 wire, from the put on. Exit code 0 whatever the figures are, 1 if they could not be measured.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

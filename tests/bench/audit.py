@@ -6,8 +6,6 @@ Rows: rotation, exposure. Run it on an idle host. `--quick` is too short for rel
 whatever the figures are, and 1 if a row could not be measured.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

@@ -6,8 +6,6 @@ Each turn has a new store of each version, and the versions take turns at going 
 full Git history. The exit code is 0 whatever the figures are, and 1 if a row failed.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import subprocess

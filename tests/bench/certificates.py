@@ -4,8 +4,6 @@ On a busy host with 2 cores, it measured 9 µs for a password, 1.7 ms for 1 MiB 
 and 51 ms for a trust store of 150 certificates.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -4,8 +4,6 @@ Every node is a process of its own, with its own interpreter and modules. A chil
 its standard input closes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

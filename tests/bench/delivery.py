@@ -7,8 +7,6 @@ root. Run it on an idle host. `--quick` is too short for reliable figures. The e
 and 1 if a row could not be measured.
 """
 
-from __future__ import annotations
-
 import resource
 import sys
 from collections.abc import Callable, Mapping

@@ -11,8 +11,6 @@ a virtual environment of its own. Run it as root on an idle host. `--quick` is t
 code is 0 whatever the figures are, and 1 if a row could not be measured.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping
 

@@ -8,8 +8,6 @@ catches up; start a member on a damaged log, so that it catches up beside the fi
 Exit code 1 if a write was refused for lack of room, a snapshot failed, or a node took more memory than its limit.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import contextlib

@@ -7,8 +7,6 @@ in Pss, and fully in Rss, which is what a node on its own host would use. This n
 dumpable. With --dev, it measures the nodes of `safe dev`, which also runs a sidecar and displays their status.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import dataclasses

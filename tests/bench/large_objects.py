@@ -6,8 +6,6 @@ Each figure is the CPU time and the growth of the peak resident memory of a fork
 history unless `--release ""` is given. Exit code 0 whatever the figures are, 1 if they could not be measured.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

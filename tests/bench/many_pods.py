@@ -8,8 +8,6 @@ A namespace has 100 pods. Finally, doctor runs again with Deployments that repla
 Exit code 0 whatever the figures are, 1 if they could not be measured.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import dataclasses

@@ -7,8 +7,6 @@ has settled. Without --plain, the sidecar also renders an env file of all secret
 that does not exist.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import ctypes

@@ -1,7 +1,5 @@
 """The sizes and durations of the full run and of `--quick`."""
 
-from __future__ import annotations
-
 import dataclasses
 
 

@@ -7,8 +7,6 @@ The puts go to the leader. Run it on an idle host, or the nodes stall and refuse
 are, 1 if they could not be measured.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import re

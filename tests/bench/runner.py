@@ -1,7 +1,5 @@
 """Runs a benchmark's rows, and prints their table."""
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import datetime

@@ -9,8 +9,6 @@ system is available.
 `--profile` samples the nodes, and prints the shares of Python, the kernel and the libraries. It needs root and `perf`.
 """
 
-from __future__ import annotations
-
 import argparse
 import functools
 import json

@@ -14,8 +14,6 @@ Exit code 0 whatever the figures are, 1 if they could not be measured, 3 if this
 The floor's containers have the real image, resources and security context.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools

@@ -3,8 +3,6 @@
 A run does not fail because a figure is bad.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import statistics
 from collections.abc import Iterable, Sequence

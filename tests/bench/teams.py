@@ -8,8 +8,6 @@ answers, and ignores Retry-After; its own pods receive what it writes. In `refus
 and after the flood too. Wants a machine that does nothing else.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

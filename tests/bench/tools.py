@@ -1,7 +1,5 @@
 """Finds the Debian programs that a row needs, installs them, or reports them as missing."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

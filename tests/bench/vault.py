@@ -15,8 +15,6 @@ CPUs.
 To see where a change spends its time, run `py-spy record --gil` on the leader. No single step dominates.
 """
 
-from __future__ import annotations
-
 import sys
 
 from .peers import vault

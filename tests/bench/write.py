@@ -9,8 +9,6 @@ from the Git history. Run it on an idle host. As root, it installs wrk, etcd-ser
 measured.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping
 

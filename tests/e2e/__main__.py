@@ -3,8 +3,6 @@
 Other arguments go to pytest. Exit code 3: this host cannot run the lab, or the clone lacks the older release.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

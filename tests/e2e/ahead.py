@@ -3,8 +3,6 @@
 Each problem is reported within two minutes, as one line with its remedy.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, Protocol

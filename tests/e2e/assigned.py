@@ -5,8 +5,6 @@ range to each container without a user, and to the pod as its fsGroup. The valid
 range. SELinux labels are not imitated.
 """
 
-from __future__ import annotations
-
 from .documents import Document
 
 NAME = "raftsafe-e2e-assigned-user"

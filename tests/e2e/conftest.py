@@ -17,8 +17,6 @@ Everything that a run creates is labeled raftsafe.io/e2e, and the next run remov
 index, run `pytest tests/e2e -x -s -rs -o timeout=3600` in an environment with `raftsafe[test]`.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 

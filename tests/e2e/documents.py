@@ -1,7 +1,5 @@
 """The manifests of the end-to-end tests: the output of `safe install`, workloads, and the API path of each kind."""
 
-from __future__ import annotations
-
 import functools
 import os
 import subprocess

@@ -4,8 +4,6 @@ Nothing sleeps for a fixed time. Each wait has a generous deadline and prints it
 the API server does not fail a test.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

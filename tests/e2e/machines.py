@@ -7,8 +7,6 @@ Exit code 1 if a drain times out, a write fails or is lost, the pod's file is wr
 secret, or `safe doctor` has a finding at the end. Exit code 3: this machine cannot run the lab.
 """
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import sys

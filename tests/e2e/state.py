@@ -1,7 +1,5 @@
 """Describes the state of a cluster as text, for debugging a failure. It never includes a Secret."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 

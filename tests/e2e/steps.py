@@ -1,7 +1,5 @@
 """Steps that the end-to-end tests share: installing a store, rotating a value, running a Job and uninstalling."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Iterator

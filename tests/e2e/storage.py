@@ -4,8 +4,6 @@ A cluster without a provisioner has manually created volumes: with or without a 
 owned by root. A directory is emptied only if an earlier run of these tests used it, which MARK on its volume shows.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Iterable, Iterator

@@ -3,8 +3,6 @@
 Run it with `tox run -e e2e -- --only helm`. It needs an empty lab that also has the images of 0.2.0.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

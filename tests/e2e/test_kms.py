@@ -3,8 +3,6 @@
 It needs the lab, to search etcd and the volumes. Vault runs in the lab's hub, and the plugin in the node's image.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import itertools

@@ -4,8 +4,6 @@ continue from here.
 Run it with `tox run -e e2e`. conftest.py lists the variables.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

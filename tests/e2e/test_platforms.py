@@ -2,8 +2,6 @@
 pytest process: `tox run -e e2e -- --only ipv6`.
 """
 
-from __future__ import annotations
-
 import copy
 import ipaddress
 import json

@@ -4,8 +4,6 @@ The pods have the labels of the real ones, but answer on every port, so only a p
 tries every port of every other, in each IP family. The other end-to-end tests run the real programs under the policies.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import os

@@ -1,7 +1,5 @@
 """A user behind an authenticating proxy such as Rancher, in the installation of test_life.py."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

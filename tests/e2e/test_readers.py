@@ -3,8 +3,6 @@
 One value is in a Kubernetes Secret and another in the store, so every search has a control that finds something.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Who can read or compare a value, with and without strict reveal. It uses the installation of test_life.py."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

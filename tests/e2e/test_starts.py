@@ -1,7 +1,5 @@
 """Pods that wait for their secret, while their kubelets restart. The tests use the installation of test_life.py."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 

@@ -2,8 +2,6 @@
 to see its pods. These tests use the installation of test_life.py, and clean up after themselves.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

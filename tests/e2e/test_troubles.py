@@ -1,7 +1,5 @@
 """Common failures in a cluster: `safe doctor` names the cause first, and the store recovers. Runs after test_life.py."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from typing import Any

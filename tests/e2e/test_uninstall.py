@@ -1,7 +1,5 @@
 """Uninstalling leaves nothing behind."""
 
-from __future__ import annotations
-
 import pytest
 
 from .driver import REASON, Driver

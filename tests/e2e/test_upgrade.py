@@ -4,8 +4,6 @@ It replaces test_life.py if RAFTSAFE_UPGRADE_FROM names the `safe` of that relea
 under the names in its manifests. Each test depends on the previous one.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

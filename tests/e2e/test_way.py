@@ -4,8 +4,6 @@ Building and loading the images is left out, because they are already there. Eac
 removes everything, so the other tests come first. charts/canary_pages.py types the guide to canaries.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Serves the admin API of one fake node over HTTPS in this process, using the rig of the API's own tests."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Coroutine

@@ -1,7 +1,5 @@
 """Builds admin API responses, for tests that care about only a few of their fields."""
 
-from __future__ import annotations
-
 import functools
 
 import msgspec

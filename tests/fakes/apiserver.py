@@ -1,7 +1,5 @@
 """Serves tests/fakes/cluster.py over HTTPS: paths, tokens, content types, and the settings that a pod needs to connect."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -1,8 +1,6 @@
 """An authenticating proxy in front of an API server, like Rancher's: it accepts tokens that only it knows, and forwards
 each request with its own credentials and impersonation headers."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Makes certificates and private keys in the forms that users store."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from datetime import UTC, datetime, timedelta

@@ -2,8 +2,6 @@
 writer's log.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

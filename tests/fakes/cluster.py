@@ -6,8 +6,6 @@ are missing from the manifests. It has no schemas, defaulting or admission, but 
 https://kubernetes.io/docs/reference/using-api/api-concepts/
 """
 
-from __future__ import annotations
-
 import copy
 import itertools
 import threading

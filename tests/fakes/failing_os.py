@@ -1,7 +1,5 @@
 """Replaces the `os` module for the sidecar's file code, to make one call fail or the volume fill up."""
 
-from __future__ import annotations
-
 import errno
 import os
 

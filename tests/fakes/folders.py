@@ -1,7 +1,5 @@
 """Reads directories that a running process is changing."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

@@ -5,8 +5,6 @@ separate process that calls the real `main`, with its own arguments, environment
 of startup, terminals and shells use `python -m raftsafe.cli` instead.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Lists of large objects, from an API server on loopback or from a client. Each keeps only one of them in memory."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading

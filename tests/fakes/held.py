@@ -1,7 +1,5 @@
 """The two neighbors of a sidecar with `hold=yes`: the application that it checks, and the kubelet's readiness probe."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import threading

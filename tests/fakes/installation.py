@@ -2,8 +2,6 @@
 webhook replicas that complete TLS handshakes, and the addresses of store nodes that the test runs.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Hypothesis strategies for what the API server accepts, by the rules in apimachinery's pkg/util/validation."""
 
-from __future__ import annotations
-
 import string
 
 from hypothesis import strategies as st

@@ -6,8 +6,6 @@ images run: the test's `Machine` decides what a pod's command does.
 https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#pod-termination
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Pods that grow in one dimension each, or in two at once, for the tests of growth and for the benchmark."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Pod and Node objects as Kubernetes writes them while a node is Ready, and after it has stopped reporting."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The clock for tests that control time."""
 
-from __future__ import annotations
-
 
 class ManualClock:
     """Stands still until a test changes `seconds` (monotonic) or `wall` (milliseconds since the epoch).

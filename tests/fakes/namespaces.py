@@ -1,7 +1,5 @@
 """Creates Linux namespaces for a test: as root, or inside a user namespace if the kernel allows that."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

@@ -1,7 +1,5 @@
 """The in-memory API server with a store node's permissions from the manifests. A test can make requests fail."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator, MutableMapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Gives pods and lists to the code that reads them. It also works with release 0.6.0, for the benchmark."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import Callable

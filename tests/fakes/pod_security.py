@@ -5,8 +5,6 @@ It has the baseline and restricted controls for Linux from
 https://kubernetes.io/docs/concepts/security/pod-security-standards. Unlike admission plugins, it fills in no defaults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

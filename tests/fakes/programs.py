@@ -1,7 +1,5 @@
 """Compiles two small C programs: the launcher, and an application that prints its environment."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """In-memory inputs for delivery: a store of records, and a keyring for unencrypted values."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 

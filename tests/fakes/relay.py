@@ -1,7 +1,5 @@
 """Copies between two connections, for the stand-ins of proxies and networks."""
 
-from __future__ import annotations
-
 import select
 import socket
 import ssl

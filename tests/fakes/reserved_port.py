@@ -1,7 +1,5 @@
 """A port for a server that starts later, or for an address at which nothing listens."""
 
-from __future__ import annotations
-
 import socket
 
 

@@ -1,7 +1,5 @@
 """Runs `safe` as a process against a test's servers."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Starts many real sidecars, for the benchmarks and the chaos suites."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterable

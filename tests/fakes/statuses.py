@@ -1,7 +1,5 @@
 """Asks all running nodes. `DevCluster.ask` and `status` leave out a node that needs more than a second to answer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, TypeVar
 

@@ -1,7 +1,5 @@
 """Creates real stores at a chosen storage level."""
 
-from __future__ import annotations
-
 from raftsafe.node.store.levels import NEWEST, RELEASES
 from raftsafe.node.store.records import Limits
 from raftsafe.node.store.store import Store

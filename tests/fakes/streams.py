@@ -5,8 +5,6 @@ The real client uses this with one port for each connection. Framing follows RFC
 byte of a message is the channel, and the first message on each channel is the port, little endian.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import hashlib

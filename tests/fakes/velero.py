@@ -1,7 +1,5 @@
 """What Velero does with a pod, according to its source. No test runs Velero itself."""
 
-from __future__ import annotations
-
 import copy
 
 EXCLUDED = "backup.velero.io/backup-volumes-excludes"

@@ -1,7 +1,5 @@
 """Virtual time for tests of asyncio code that uses neither sockets nor threads."""
 
-from __future__ import annotations
-
 import asyncio
 
 

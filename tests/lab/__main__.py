@@ -1,7 +1,5 @@
 """A real Kubernetes cluster of several machines on this host, as root. Exit code 3: this host cannot run it."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

@@ -5,8 +5,6 @@ ADDRESSES are the machine's own, separated by commas. The rules stay as they are
 A pod's rules apply from when the kubelet reports its address. Open connections stay open.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import ipaddress

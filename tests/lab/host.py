@@ -1,7 +1,5 @@
 """Checks what the lab needs from its host, and runs programs there."""
 
-from __future__ import annotations
-
 import functools
 import os
 import re

@@ -1,7 +1,5 @@
 """Image archives for the lab's machines: raftsafe's images, and images of one static program."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

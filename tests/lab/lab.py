@@ -5,8 +5,6 @@ hub's first process ends, the kernel ends every process and removes every mount,
 the folder and the empty control groups remain, and `up` and `down` remove those.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import hashlib

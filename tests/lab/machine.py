@@ -2,8 +2,6 @@
 disconnected.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json

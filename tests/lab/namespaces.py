@@ -1,7 +1,5 @@
 """The namespaces of the hub or of a machine, and the control groups of the machines."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import dataclasses

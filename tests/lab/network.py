@@ -1,7 +1,5 @@
 """The lab's addresses, for each IP family."""
 
-from __future__ import annotations
-
 import dataclasses
 import ipaddress
 from typing import Final

@@ -4,8 +4,6 @@ As with most network plugins, a pod on the host network counts as its Kubernetes
 between a pod and its own Kubernetes node is always allowed.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple

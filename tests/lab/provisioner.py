@@ -4,8 +4,6 @@ A volume is an ext4 file system in a sparse file of the PVC's size. As with any 
 disconnected neither creates volumes nor removes released ones.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import re

@@ -1,7 +1,5 @@
 """Accesses a PVC's volume from the host, to read its files and inject faults."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import errno

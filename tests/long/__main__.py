@@ -4,8 +4,6 @@ Without names, it runs those that have not passed on this commit, so the same co
 Exit code 1: a suite failed. Exit code 3: the host lacks something for a suite.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

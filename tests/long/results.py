@@ -1,7 +1,5 @@
 """Keeps the result of each run of a long suite, in a file with one JSON object on each line."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterable, Mapping

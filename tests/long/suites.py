@@ -1,7 +1,5 @@
 """The suites that are too long for CI. The nightly workflow and `python -m tests.long` both run this list."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Runs the program of a long suite or a benchmark."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

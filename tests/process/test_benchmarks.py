@@ -1,7 +1,5 @@
 """Runs the smallest form of the benchmarks, to show that they still work. Their figures are ignored."""
 
-from __future__ import annotations
-
 import os
 import sys
 

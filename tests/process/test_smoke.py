@@ -3,8 +3,6 @@
 A run that passes shows that the program still works. It is too short to say much about the product.
 """
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """Fixtures that capture log lines, and the storage level of `node`, `api`, `server`, `log` and their `make_` factories."""
 
-from __future__ import annotations
-
 import json
 import logging
 from typing import Any

@@ -1,7 +1,5 @@
 """Every program accepts the names and amounts that the API server accepts."""
 
-from __future__ import annotations
-
 import json
 import re
 from fractions import Fraction

@@ -6,8 +6,6 @@ Run it as root, because the user is part of each stored request ID. For a new le
 `use_newest_level` so that they use everything that the level adds. The rest is the same for every level.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Records commands, responses and volumes in the formats that tests/unit/node/test_stored.py reads."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import gzip

@@ -5,8 +5,6 @@ To add an attribute, add a field to `Attributes`, marked `since(LEVEL)` with a n
 `merge`. The API, the log, snapshots, backups, restore and undo then include it.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Mapping
 from typing import Annotated, Any, Final

@@ -3,8 +3,6 @@
 msgspec checks these limits when it decodes or converts, not when a Struct is constructed.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final, Literal
 

@@ -1,7 +1,5 @@
 """Blank fields: those that a file names without a value, which is what an unset variable leaves in a template."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable, Mapping
 from typing import Final

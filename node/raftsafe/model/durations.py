@@ -7,8 +7,6 @@ The units are ns, us, ms, s, m, h, d, w and y (365 days), as in `1.5h` or `720h0
 least a second. It is shown in its stored form, so `1h30m` becomes `90m`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from typing import Any, Final, TypeVar

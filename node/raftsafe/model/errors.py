@@ -9,8 +9,6 @@
 No error holds a secret value: messages are made of names, sizes and codes.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

@@ -8,8 +8,6 @@ only literal calls such as `secret("db", "FIELD")`. It is then assumed not to re
 fields count as changed only if the version writes no other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Final

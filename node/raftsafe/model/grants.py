@@ -1,7 +1,5 @@
 """Matches grants for reports and pod lists. Delivery decides access in node/delivery/policy.py."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 

@@ -3,8 +3,6 @@
 node/store/levels.py lists the release that introduced each level, and explains how to add one.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 

@@ -5,8 +5,6 @@ and would fail to rotate `base64:N`. Nodes check this before they propose a chan
 request may reach a 0.3.0 node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from raftsafe.model import patterns

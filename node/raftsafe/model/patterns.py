@@ -10,8 +10,6 @@ A value has at most 4,096 characters, and a secret at most 16 generated fields. 
 are copied into the value.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import secrets

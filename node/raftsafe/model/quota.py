@@ -1,7 +1,5 @@
 """Declares and parses the quotas of namespaces. A limit's *scope* is a namespace, DEFAULT or INSTALLED."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final, Literal, get_args
 

@@ -1,7 +1,5 @@
 """Keeps the released keyword arguments of a named tuple working after its fields were renamed."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Sequence
 from typing import Any

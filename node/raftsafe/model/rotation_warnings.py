@@ -3,8 +3,6 @@
 Such settings are valid, so commands, safe-control and doctor only warn about them.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftsafe.model.attributes import Attributes

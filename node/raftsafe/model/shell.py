@@ -1,7 +1,5 @@
 """Quotes the words of every command that a message suggests for pasting into a shell."""
 
-from __future__ import annotations
-
 import shlex
 from typing import Final
 

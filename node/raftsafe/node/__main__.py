@@ -3,8 +3,6 @@
 Before a node opens its data, it hardens the process: no core dumps, no debugger, and no swap if the limits allow that.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -3,8 +3,6 @@
 Parts start in dependency order and stop in reverse. If a background task or Raft fails, the process ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import gc

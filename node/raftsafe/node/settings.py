@@ -11,8 +11,6 @@ safe-control reports through two files. While SAFE_ZONE_REPORT_FILE exists, one 
 and `raftsafe_restart_trouble` is 1.
 """
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import ipaddress

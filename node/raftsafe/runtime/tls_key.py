@@ -4,8 +4,6 @@
 every build of Python. They need no writable file system, and work in a process that is not dumpable.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import ssl

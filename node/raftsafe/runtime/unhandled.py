@@ -4,8 +4,6 @@ The default handlers of Python and asyncio print an exception's message and a ca
 secret value. These handlers log only the exception's type and location.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 import threading

@@ -7,8 +7,6 @@ because every process in the pod can read a command line.
 `check` reports whether the first set is complete, `init` writes it and exits, and `run` keeps the files up to date.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

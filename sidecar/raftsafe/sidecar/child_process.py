@@ -5,8 +5,6 @@ memory when it exits, and can be killed while the sidecar continues. The request
 processes can read a command line.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

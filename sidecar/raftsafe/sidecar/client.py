@@ -4,8 +4,6 @@ The client has one current stream, and may have another to a candidate. The *sta
 session's state.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

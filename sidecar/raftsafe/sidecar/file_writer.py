@@ -6,8 +6,6 @@ and a thread would cost more than it saves.
 A *plan* holds the rendered files of the next generation.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import replace

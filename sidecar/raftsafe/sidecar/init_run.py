@@ -5,8 +5,6 @@ has sent the pod's whole set of secrets, and `inventory.pending` that some chang
 update has only removals. `writes.dropped` are the rendered files that are absent.
 """
 
-from __future__ import annotations
-
 from raftsafe.sidecar.actions import Exit, Log
 from raftsafe.sidecar.files.inventory import FilesUpdate, Inventory
 from raftsafe.sidecar.files.schedule import WriteSchedule

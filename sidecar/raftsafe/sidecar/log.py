@@ -1,7 +1,5 @@
 """Writes the sidecar's log to standard error, one line per event."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import Final

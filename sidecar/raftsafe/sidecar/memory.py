@@ -6,8 +6,6 @@ memory is returned to the kernel. A call that the kernel or the C library does n
 The memory is not locked against swap, because that would not cover the files, and locked memory cannot be released.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import importlib

@@ -5,8 +5,6 @@ a report, `told` is the log index of the last change that the application was no
 unhealthy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

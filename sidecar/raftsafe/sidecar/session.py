@@ -11,8 +11,6 @@ wire/protocol.py shows the order of messages. If the node belongs to a recreated
 *awaited* until its first SYNC, and its indexes and versions cannot be compared with those of the files.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from typing import Any, Final

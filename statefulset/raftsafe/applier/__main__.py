@@ -1,7 +1,5 @@
 """The program `safe-applier`."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import ctypes

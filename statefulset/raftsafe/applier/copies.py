@@ -1,7 +1,5 @@
 """Finds a password in another field of its secret, such as a URL or a configuration file. Pure."""
 
-from __future__ import annotations
-
 import base64
 import html
 import re

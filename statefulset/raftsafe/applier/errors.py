@@ -5,8 +5,6 @@ check. A failed check is answered with 409 for a conflict, 425 while MySQL has n
 otherwise. An invalid variable ends the program with code 2.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import ssl

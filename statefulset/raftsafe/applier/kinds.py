@@ -1,7 +1,5 @@
 """The kinds of server, and the properties by which they differ before the applier has connected."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, auto
 

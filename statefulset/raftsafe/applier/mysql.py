@@ -1,7 +1,5 @@
 """MySQL and MariaDB. The secret decides whether a rotation changes only the password, or the user too."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """An account of MySQL or MariaDB, which is a user name with a host, and the verifiers of its passwords. Pure."""
 
-from __future__ import annotations
-
 import functools
 import json
 import re

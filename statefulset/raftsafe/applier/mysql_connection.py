@@ -1,7 +1,5 @@
 """The applier's connection to MySQL or MariaDB. It turns the driver's errors, which can quote a value, into ours."""
 
-from __future__ import annotations
-
 import collections
 import secrets
 import ssl

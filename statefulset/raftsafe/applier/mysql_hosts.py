@@ -7,8 +7,6 @@ To add a host after the takeover, an administrator creates an account for the or
 secret's current password.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Set
 from dataclasses import dataclass
 from enum import StrEnum

@@ -4,8 +4,6 @@ The application's accounts are those that have one of its passwords. Each gets a
 nothing else tells it from an account of the same name that has a password of its own.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Set

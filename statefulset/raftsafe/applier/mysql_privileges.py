@@ -1,7 +1,5 @@
 """Compares the privileges of two accounts of MySQL or MariaDB, as SHOW GRANTS lists them. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Set
 from dataclasses import dataclass

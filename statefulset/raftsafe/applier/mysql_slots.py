@@ -7,8 +7,6 @@ If a user has ended the wait for a free slot, with `--force` or by removing the 
 password early, once the secret has an applier and no canary. `safe rotate --now` never has to wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from enum import Enum, auto
 from typing import Final, TypeVar

@@ -4,8 +4,6 @@ MySQL's verifiers have the format CRYPT5. According to its documentation, a user
 `caching_sha2_password_enforce_storage_format` enforces another.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from typing import Final, NamedTuple

@@ -14,8 +14,6 @@ dropped before the takeover. With the limited administrator of a managed service
 needs GRANTS.
 """
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 from collections.abc import Iterable, Iterator, Set

@@ -8,8 +8,6 @@ Nothing is changed until the applier has proved the original login and its own r
 field that uses that login. A first `safe rotate --now` must therefore wait for that proof.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 from typing import Final

@@ -7,8 +7,6 @@ Behind PgBouncer, a query with a login that `safe rotate --now` has retired can 
 original role owns the database but lacks CREATEDB, only the database's provider can give it another owner.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import secrets

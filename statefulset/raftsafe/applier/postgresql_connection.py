@@ -1,7 +1,5 @@
 """The applier's connections to PostgreSQL."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Explains psycopg's errors. The server's messages can quote a value, so none is passed on as it is."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

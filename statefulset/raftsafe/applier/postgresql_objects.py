@@ -1,7 +1,5 @@
 """Keeps a login's settings and objects those of the role that it acts as."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -7,8 +7,6 @@ anybody can see, and which makes a password useless that a script sets again. It
 A lock on the original also does not reach the logins with KEEP_ORIGINAL.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import re

@@ -3,8 +3,6 @@
 The server gets only hashes of new passwords, so its password policy cannot check them.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Generator, Iterator, Mapping, Set
 from typing import Protocol, runtime_checkable

@@ -8,8 +8,6 @@ Bitnami, CloudPirates, Valkey and DandyDeveloper write their users again at each
 keep the applier's users with `aclfile /data/users.acl`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 from collections.abc import Iterator, Set

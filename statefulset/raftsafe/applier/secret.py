@@ -4,8 +4,6 @@ If the field for the user name or the password is missing, one with a similar na
 one.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

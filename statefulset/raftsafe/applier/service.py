@@ -1,7 +1,5 @@
 """The endpoint that the sidecar calls through `verify`. Each call checks every server, and corrects what differs."""
 
-from __future__ import annotations
-
 import sys
 import traceback
 from collections.abc import Callable

@@ -6,8 +6,6 @@ PGSSLMODE and PGSSLROOTCERT work too. Without TLS settings, PostgreSQL and MySQL
 offers it, and verify nothing.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Imports take longer than most commands, so a module is imported only when a command needs it.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import resource

@@ -1,7 +1,5 @@
 """Helpers that several commands use to read and show the answers of the admin API."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 Errors never quote the input, because it may be a secret value in the wrong place.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

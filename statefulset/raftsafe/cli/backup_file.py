@@ -1,7 +1,5 @@
 """Reads and writes backups as files and pipes, and keeps the newest ones in a directory."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -6,8 +6,6 @@ A dry run reports the secrets and bytes that a batch would add (`needs`) and tho
 whole store and for each namespace.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections import Counter

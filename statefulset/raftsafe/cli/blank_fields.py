@@ -4,8 +4,6 @@ A blank field has no value in its file, which is what an unset variable leaves i
 know `blank_fields`, and a client-side dry run sends no write. The check then runs here, on what the user may read.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar

@@ -5,8 +5,6 @@ A shell must not wait, so completion never goes through an API server, and any f
 Secret names are completed only with SAFE_SERVER, or for the store of `safe dev`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 

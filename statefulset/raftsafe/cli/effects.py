@@ -1,7 +1,5 @@
 """Reports what a command did to a secret's canary or rotation in progress, and to its schedule."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Final

@@ -4,8 +4,6 @@ A subcommand is imported only when it is used, so `safe list` neither pays for t
 the packages of another command are not installed.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Accepts command lines in the style of kubectl where their meaning is clear, and otherwise gives a hint."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

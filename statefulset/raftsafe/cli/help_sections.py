@@ -1,7 +1,5 @@
 """Divides the options of a command into the sections of its help page."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Words the columns AUTHOR, CHANGES and FIELDS of `safe history`. Nodes before 0.10.0 report only the last."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The error for a command whose code the images leave out (install/images/prune)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftsafe.client.errors import USAGE, ClientError

@@ -1,7 +1,5 @@
 """Defines the options that several commands share, and creates the client for the selected store."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

@@ -7,8 +7,6 @@ command of `safe` has it.
 click sets `resilient_parsing` during shell completion, when the command line is incomplete and nothing may be printed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

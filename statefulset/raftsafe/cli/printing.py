@@ -1,7 +1,5 @@
 """Prints tables and errors, honoring `-o name` and `--no-headers`. habits.py translates `-o json` into --json."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Prints sentences, wrapped only at a terminal. A script or a log gets each on one line, where `grep` finds it."""
 
-from __future__ import annotations
-
 import sys
 from typing import TextIO
 

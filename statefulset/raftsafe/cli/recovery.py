@@ -4,8 +4,6 @@ Each backup has its own key, which its header holds encrypted for the recovery k
 file that is never sent to a node.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Mapping

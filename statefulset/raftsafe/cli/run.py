@@ -3,8 +3,6 @@
 Neither a traceback nor the message of an unexpected error is printed, because either may contain a secret value.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 

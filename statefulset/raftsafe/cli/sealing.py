@@ -5,8 +5,6 @@ that store can decrypt a value, and only as that field of that secret. Sealing a
 ciphertexts, so nobody can see that it was reused.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Mapping

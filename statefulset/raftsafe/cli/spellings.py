@@ -1,7 +1,5 @@
 """Keeps the old spellings of renamed options working, while help, completion and errors show only the new ones."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Sequence
 from typing import Any

@@ -4,8 +4,6 @@ Kustomize and Helm set the namespace of a resource, but not one inside its spec.
 The store must keep refusing it, because a safe-control before 0.10.0 passes it on unchanged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

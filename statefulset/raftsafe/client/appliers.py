@@ -4,8 +4,6 @@ While a change waits for it, the secret has `applying`, in which `released` is t
 meanwhile, or 0 for none.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import time

@@ -6,8 +6,6 @@ All spellings are derived from the names in model/attributes.py. A name that end
 it. `given()` returns those that are not UNSET.
 """
 
-from __future__ import annotations
-
 import datetime
 import re
 import time

@@ -5,8 +5,6 @@ and `blamed` is then the namespace of the pod that caused that, if any. `restart
 must restart to try the version. `absent` means that the secret was deleted before the canary.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final

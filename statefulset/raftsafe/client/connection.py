@@ -3,8 +3,6 @@
 A token comes from a file or a kubeconfig, never from the command line or the environment, which others can see.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from pathlib import Path

@@ -4,8 +4,6 @@ A decoded response keeps its original JSON, so that --json prints the fields tha
 invent those that an older node lacks.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, TypeVar
 

@@ -9,8 +9,6 @@ The options --context, --store-namespace and --as-service-account skip to the ku
 The variable SAFE_NAMESPACE alone does not change the order. The token of --as-service-account is valid for one hour.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import fcntl
 import json

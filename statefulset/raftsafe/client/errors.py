@@ -5,8 +5,6 @@ Errors are printed and logged, so they never contain a secret value or a token.
 A *subcode* names a more specific cause than the code, for callers that handle it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Lists and describes the certificates and validity windows that have expired or expire soon."""
 
-from __future__ import annotations
-
 import itertools
 from typing import TYPE_CHECKING, Final
 

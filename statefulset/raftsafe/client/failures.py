@@ -4,8 +4,6 @@ retries.py defines the kinds of `Failure`. A `Stop` has each server's last one, 
 been applied.
 """
 
-from __future__ import annotations
-
 import ssl
 
 from raftsafe.client.errors import REFUSED, UNAVAILABLE, ClientError, UnknownOutcomeError

@@ -7,8 +7,6 @@ The token is sent only to a server whose certificate was verified, or through th
 followed, and proxy settings in the environment are ignored. No error contains a secret value or the token.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools

@@ -4,8 +4,6 @@ A port-forward to a Kubernetes node that has lost power hangs instead of failing
 on the cluster, so the first one gets a long timeout, and its duration sets the timeout for the others.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import socket

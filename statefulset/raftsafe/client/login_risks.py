@@ -1,7 +1,5 @@
 """Asks the store which logins a rotation will break, and describes them for commands, Events and doctor."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final

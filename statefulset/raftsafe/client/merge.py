@@ -10,8 +10,6 @@ gives a new version to a few pods first. An *applier* is a workload that must co
 get it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar

@@ -3,8 +3,6 @@
 Below the level `CHANGE_RULES`, the store may still have a 0.3.0 node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 

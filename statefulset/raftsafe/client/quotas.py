@@ -1,7 +1,5 @@
 """Reads and formats the limits and the usage of namespaces."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Literal

@@ -4,8 +4,6 @@ A command must survive the failure of the leader, but still end early when waiti
 seconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 

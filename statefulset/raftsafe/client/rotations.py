@@ -5,8 +5,6 @@ the new value is current, and the old one is kept for a time. A rotation without
 which a few pods test the value.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final

@@ -4,8 +4,6 @@ A time needs a numeric offset, or the zone UTC or GMT. Without a zone it would d
 abbreviations such as CST are ambiguous.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 from typing import Final

@@ -3,8 +3,6 @@
 concurrent.futures cannot abandon a call: it joins its threads when the process exits.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterable

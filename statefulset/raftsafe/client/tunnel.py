@@ -3,8 +3,6 @@
 The nodes are verified only against the CA certificate that the store has published.
 """
 
-from __future__ import annotations
-
 import importlib
 import threading
 import time

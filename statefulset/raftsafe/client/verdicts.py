@@ -6,8 +6,6 @@ A *verdict* says whether the workload gets one secret. Its `pods` counts the wor
 request the secret, and `left_out` those of them that have no room for it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 

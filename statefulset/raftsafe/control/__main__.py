@@ -1,7 +1,5 @@
 """The entry point of `safe-control`. Each action imports only what it needs, and reads SAFE_* variables."""
 
-from __future__ import annotations
-
 import argparse
 import ctypes
 import importlib

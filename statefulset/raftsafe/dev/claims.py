@@ -4,8 +4,6 @@ Secret values may be written only to memory. A user can run one `safe dev` at a 
 and those that a killed run left behind.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -5,8 +5,6 @@ can restart one that reads a variable. Its provider accepts two random keys: the
 new one waits in a file for the user to put it.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import shlex

@@ -1,7 +1,5 @@
 """The error that a development cluster raises when it cannot start or run."""
 
-from __future__ import annotations
-
 import sys
 
 from raftsafe.client.errors import REFUSED, ClientError, usage

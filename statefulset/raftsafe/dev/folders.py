@@ -6,8 +6,6 @@
   identity/ and dev.json.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -7,8 +7,6 @@ kubelet: it starts, restarts and stops the processes.
 with no more privileges than a pod has. It uses threads, so tests need no event loop.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools

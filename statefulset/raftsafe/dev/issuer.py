@@ -5,8 +5,6 @@ tokens with the same code as in a cluster. Tokens are created only in this proce
 network.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Lists and watches the metadata of one resource, as the API server does, for a development cluster."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

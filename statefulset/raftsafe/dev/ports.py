@@ -5,8 +5,6 @@ restarted must find its ports free. For the same reason, a cluster reserves its 
 the UDP ports with the same numbers. That leaves the TCP ports to its nodes, and ends with its process.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import random

@@ -1,7 +1,5 @@
 """Start, watch and stop the processes of a development cluster, as a kubelet does for containers."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

@@ -3,8 +3,6 @@
 SAFE_* variables from the user's shell belong to another store, and are not passed on.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

@@ -5,8 +5,6 @@ of the metadata of pods and service accounts. Tests can make it unavailable, slo
 change role bindings.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 import threading

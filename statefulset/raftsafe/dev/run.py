@@ -1,7 +1,5 @@
 """Run `safe dev`: start the cluster, show its state until a signal arrives, and clean up."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -7,8 +7,6 @@ the file, and logs the size of each key that it finds there, but never the key. 
 nothing of raftsafe.
 """
 
-from __future__ import annotations
-
 import http.client
 import socketserver
 import sys

@@ -1,7 +1,5 @@
 """The payment provider of `safe dev --demo`, which decides whether the sample application's key is right."""
 
-from __future__ import annotations
-
 import contextlib
 import hmac
 import socketserver

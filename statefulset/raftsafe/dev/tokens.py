@@ -3,8 +3,6 @@
 Each file is replaced atomically, so that no reader gets a partial token.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import time

@@ -3,8 +3,6 @@
 A sidecar's report is what its node knows about it; `placed` has the version of each secret in its files.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import math

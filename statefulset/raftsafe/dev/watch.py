@@ -4,8 +4,6 @@ Delivery takes fractions of a millisecond, so this uses inotify(7) to see the re
 Without inotify, it polls every 2 ms, and `method` says so. Only digests of values are kept.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import hashlib

@@ -3,8 +3,6 @@
 They must match the manifests in statefulset/base, which tests/unit/install/test_installation.py verifies.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

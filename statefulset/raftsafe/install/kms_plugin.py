@@ -4,8 +4,6 @@ The plugin is a container that the user provides. It connects a store node to a 
 node reaches it through a Unix socket on a shared volume. A parameter named `pod` is a pod's `spec`.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Mapping

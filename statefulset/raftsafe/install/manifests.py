@@ -26,8 +26,6 @@ The kubelet replaces these files in the pods of the manifests and in injected po
 | injected | `raftsafe-templates/NAME/KEY` | When a secret changes, or the sidecar starts |
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Iterable, Iterator

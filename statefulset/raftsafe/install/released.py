@@ -3,8 +3,6 @@
 The release script adds IMAGES_FILE to the wheel. A checkout has no such file, and uses the images that it builds.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Summarize the RBAC objects of an installation as a table. A role without a binding has `-` as its subject. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

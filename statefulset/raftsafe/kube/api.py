@@ -8,8 +8,6 @@ Importing this module takes about half a second, so commands that only reach a s
 Verbs and watches: https://kubernetes.io/docs/reference/using-api/api-concepts/
 """
 
-from __future__ import annotations
-
 import datetime
 import functools
 import json

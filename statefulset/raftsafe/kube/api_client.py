@@ -4,8 +4,6 @@ The package's own loaders are not used: they differ from kubectl, and write a cl
 Each difference from the package's defaults has a test in tests/unit/kube/test_api_client.py.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import ssl

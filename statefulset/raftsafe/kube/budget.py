@@ -3,8 +3,6 @@
 Any team can create thousands of objects of 1.5 MiB. Each namespace has its own budget, so none can use up another's.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Iterable, Iterator

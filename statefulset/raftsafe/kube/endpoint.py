@@ -7,8 +7,6 @@ An Endpoint opens no connection. It configures both clients: kube/session.py, an
 kube/api.py. Several threads may use it at once.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import ipaddress

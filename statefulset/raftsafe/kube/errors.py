@@ -3,8 +3,6 @@
 No message contains the body of a response, which may be a Secret. It can have the reason for a refusal (status.py).
 """
 
-from __future__ import annotations
-
 import ssl
 
 from raftsafe.kube.transport.stream import NoRouteError

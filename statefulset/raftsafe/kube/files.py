@@ -3,8 +3,6 @@
 https://kubernetes.io/docs/concepts/configuration/organize-cluster-access-kubeconfig/#merging-kubeconfig-files
 """
 
-from __future__ import annotations
-
 import binascii
 import contextlib
 import functools

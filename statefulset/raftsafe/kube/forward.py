@@ -7,8 +7,6 @@ wsproto implements the WebSocket. Each message starts with the number of its cha
 channel is the port number (v4.channel.k8s.io).
 """
 
-from __future__ import annotations
-
 import wsproto
 from wsproto import events
 from wsproto.connection import ConnectionState

@@ -11,8 +11,6 @@ Unlike kubectl, `safe` ignores kuberc with its plugin allowlist, and refuses a r
 only refreshed OIDC tokens back.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import json

@@ -1,7 +1,5 @@
 """Small operations on single objects: Secrets, ConfigMaps and Events."""
 
-from __future__ import annotations
-
 import base64
 import os
 from collections.abc import Mapping

@@ -7,8 +7,6 @@ in which client-side `kubectl apply` keeps the last manifest.
 https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any, Final

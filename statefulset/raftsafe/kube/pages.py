@@ -1,7 +1,5 @@
 """Requests the pages of a list one after another, for both clients of the API server. See model/kube/paging.py."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 

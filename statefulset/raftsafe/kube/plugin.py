@@ -6,8 +6,6 @@ certificate. A Login holds those credentials for a request.
 https://kubernetes.io/docs/reference/access-authn-authz/authentication/#client-go-credential-plugins
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import os

@@ -3,8 +3,6 @@
 All containers but raftsafe's count, including init containers and native sidecars. Times are Unix milliseconds.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftsafe.model.kube import pod as kube_pod

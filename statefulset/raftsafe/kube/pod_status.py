@@ -1,7 +1,5 @@
 """Pure functions that read the status of pods and Nodes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ A whole injected pod takes about 70 KiB as a document, and its metadata alone a 
 A pod whose summary would still be heavy, as with thousands of labels or containers, is reduced further.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 

@@ -10,8 +10,6 @@ secret, and ignores kubectl's lock.
 https://kubernetes.io/docs/reference/access-authn-authz/authentication/#using-kubectl
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import errno

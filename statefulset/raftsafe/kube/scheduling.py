@@ -8,8 +8,6 @@ the rules that depend on other pods. The limits of CSI drivers are left to the s
 https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import json

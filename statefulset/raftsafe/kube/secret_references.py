@@ -1,7 +1,5 @@
 """Finds the references to Kubernetes Secrets in a pod's spec, or by the names of fields. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final, Literal, NamedTuple
 

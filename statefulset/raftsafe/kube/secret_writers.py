@@ -4,8 +4,6 @@ The metadata may come from a user's file, so any shape is accepted. Only object 
 an annotation can hold the Secret's values.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple

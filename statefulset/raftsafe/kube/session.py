@@ -3,8 +3,6 @@
 Several threads may use a Session at once; each request has a connection to itself. No error quotes a response body.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import json

@@ -13,8 +13,6 @@ Behind an authenticating proxy other than Rancher, each command first tries the 
 as `token_rejected`.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

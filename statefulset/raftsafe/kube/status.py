@@ -4,8 +4,6 @@ Any admission webhook or policy can choose that text, so it is reduced to one sh
 https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/status/
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -8,8 +8,6 @@ https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constrai
 https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/#inter-pod-affinity-and-anti-affinity
 """
 
-from __future__ import annotations
-
 import collections
 import functools
 from collections.abc import Callable, Iterable, Mapping, Sequence

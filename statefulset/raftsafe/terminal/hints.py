@@ -3,8 +3,6 @@
 For example, after `safe --context prod list`, the hint `safe doctor` is printed as `safe --context prod doctor`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final

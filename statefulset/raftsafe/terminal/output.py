@@ -3,8 +3,6 @@
 Nothing is truncated or colored. Only reports for people are wrapped, because a script may read the rest.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Runs `safe` or safe-control as a whole process, so that its exit code tells the truth."""
 
-from __future__ import annotations
-
 import atexit
 import io
 import os

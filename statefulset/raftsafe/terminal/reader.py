@@ -19,8 +19,6 @@ These are the limits:
 - An audit log: 16 MiB per line and, from a pipe, 1,000,000 lines or 256 MiB without a new audit line.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import io

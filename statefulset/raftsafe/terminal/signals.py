@@ -5,8 +5,6 @@ Ctrl-C does not interrupt it. shield() protects steps such as starting a process
 use as_interrupt() around work that needs cleanup. All commands run within resending().
 """
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import sys

@@ -7,8 +7,6 @@ A limit on bytes is not enough: two bytes make a node that takes a hundred in me
 nodes, and libyaml's composer overflows the C stack on deep nesting.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 import sys

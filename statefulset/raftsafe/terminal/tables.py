@@ -1,7 +1,5 @@
 """Lays out tables as text. Nothing is cut, and a word such as a name is never split, so that it can be copied."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 PyYAML's own messages quote the file, which may contain secrets. These name only lines and causes.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import re

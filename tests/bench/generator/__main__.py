@@ -5,8 +5,6 @@ Its argument names a JSON file with `ca_file`, `ports`, `numbers` (one for each 
 in a cluster.
 """
 
-from __future__ import annotations
-
 import gc
 import heapq
 import ipaddress

@@ -1,7 +1,5 @@
 """Declares what a simulated pod needs from a wire protocol, and the totals that all pods of a process add to."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter
 from typing import Protocol

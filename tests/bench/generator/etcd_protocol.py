@@ -4,8 +4,6 @@ A gRPC library would take more CPU time than etcd itself. A watch needs little o
 acknowledgements of SETTINGS and PING. The flow control window is never extended, which allows 64 KiB of events.
 """
 
-from __future__ import annotations
-
 import functools
 from typing import Any, Final
 

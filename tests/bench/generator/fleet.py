@@ -1,7 +1,5 @@
 """Starts the load generator's processes, and adds up what they report."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """One non-blocking TLS connection, directly on epoll. An asyncio transport would cost several times the CPU time."""
 
-from __future__ import annotations
-
 import errno
 import select
 import socket

@@ -7,8 +7,6 @@ stays with a node that says it is stale; the benchmark reports how often that wa
 Times are monotonic seconds. All I/O goes through the links that `connect` returns.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable, Sequence

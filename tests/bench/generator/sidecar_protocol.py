@@ -3,8 +3,6 @@
 It writes no files, and does not validate what the node sends, which is most of what a real sidecar spends its time on.
 """
 
-from __future__ import annotations
-
 import functools
 import time
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Measures what operators do in a large cluster: a canary, a rotation, two commands, and the return of a node."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

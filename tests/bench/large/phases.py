@@ -1,7 +1,5 @@
 """The measurements that are the same for every system: connecting, rest, changes, and the loss of a member."""
 
-from __future__ import annotations
-
 import os
 import statistics
 import time

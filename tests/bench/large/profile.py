@@ -1,7 +1,5 @@
 """Samples running processes with `perf`, and says in which libraries they spend their CPU time."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Declares the figures of the benchmark of a large cluster with their targets, and builds their table."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The systems that the benchmark of a large cluster compares, behind one interface: raftsafe's releases, and etcd."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """Writes to a store: single ones, and a steady trickle that shows whether the store stays available."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

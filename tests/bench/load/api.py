@@ -1,7 +1,5 @@
 """Builds each store's PUT requests as HTTP/1.1 bytes, so that all stores get the same load."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json

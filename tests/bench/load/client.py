@@ -4,8 +4,6 @@ An error status counts as a failure, and so does a connection that closes after 
 refused or closes before that, the request goes to the next node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import time

@@ -1,7 +1,5 @@
 """Measures the CPU time and elapsed time of commands, running them alternately."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import subprocess

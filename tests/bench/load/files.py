@@ -1,7 +1,5 @@
 """Measures the delay between an acknowledgement and the update of each of many files."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import os

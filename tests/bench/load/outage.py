@@ -4,8 +4,6 @@ A PUT goes to the surviving nodes every few milliseconds over an idle, open conn
 ones. Otherwise a single stuck request would determine the result. Only requests that were sent after the failure count.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """Sidecars for the delivery benchmarks: many in one process when thousands are needed, and what a process costs."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@ A file's change time can be up to 10 ms early, which is longer than an update ta
 is read here. That can be late if this process waits for a CPU, but is never early, for any of the compared systems.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

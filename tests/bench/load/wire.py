@@ -3,8 +3,6 @@
 Clients share the host with the nodes, and a library's client would use more CPU than a node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 

@@ -1,7 +1,5 @@
 """Generates the load of many clients cheaply, with one `wrk` process for each node."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

@@ -7,8 +7,6 @@ KUBE_APISERVER is the path of a kube-apiserver, or a command with arguments. No 
 the load.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

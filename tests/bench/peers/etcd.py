@@ -3,8 +3,6 @@
 Puts go through its JSON gateway, because ours go through a JSON API.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """Three processes of the released pysyncobj for the row `raft`, in each configuration that may be its fastest."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Three Vault nodes on loopback with production settings. SETTINGS describes them for the table."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

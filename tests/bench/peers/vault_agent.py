@@ -1,7 +1,5 @@
 """Vault Agents that render KV secrets into files in memory, as they do in a pod."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from pathlib import Path

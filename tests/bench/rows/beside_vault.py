@@ -1,7 +1,5 @@
 """The rows of vault.py other than `put`. Each measures new clusters of both stores with the same code."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import time

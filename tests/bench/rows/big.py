@@ -3,8 +3,6 @@
 It runs complete nodes (workers/loaded.py), but loads the secrets without going through the admin API.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 import shutil

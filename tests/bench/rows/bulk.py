@@ -3,8 +3,6 @@
 Both are the real commands, from start to exit, each into a new store of three nodes.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

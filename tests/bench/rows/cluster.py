@@ -1,7 +1,5 @@
 """Three real nodes, as `safe dev` starts them, for the rows that use the API."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools

@@ -1,7 +1,5 @@
 """Rows `version`, `list` and `get`: what `safe` costs a person or a script, beside bare Python and kubectl."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

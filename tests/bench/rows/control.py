@@ -3,8 +3,6 @@
 As in a cluster, it has the permissions and objects of the manifests, its service account token, and the Lease.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

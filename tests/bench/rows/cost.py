@@ -4,8 +4,6 @@ Resident memory is read from /proc once the sidecar has released its temporary m
 about 20 seconds, including heartbeats.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import os

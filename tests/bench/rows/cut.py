@@ -4,8 +4,6 @@ Every node dials the others at addresses of its own (127.10+i.0.1+j), so that on
 address; clients still reach every node. Needs root, `unshare`, `ip` and `iptables`; left out without them.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

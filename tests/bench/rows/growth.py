@@ -4,8 +4,6 @@ store's limit.
 Sizes beyond the limit are measured on nodes with a raised limit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import json

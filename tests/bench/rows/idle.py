@@ -1,7 +1,5 @@
 """Rows `sidecar` and `node`: their memory and CPU use when idle."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ..idle_nodes import idle_nodes

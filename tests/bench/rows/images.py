@@ -1,7 +1,5 @@
 """Row `images`: the size of a store's images on disk, if they have been built on this host."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -5,8 +5,6 @@ Needs KUBECONFIG, a cluster with an installed store. Every container that sleeps
 Kubernetes nodes have that one already.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@
 silence. The cluster recovers before each repetition. rows/cut.py measures a partition.
 """
 
-from __future__ import annotations
-
 import functools
 import signal
 import time

@@ -4,8 +4,6 @@ Both sides: TLS for clients and peers, fsync, keep-alive, the same generator, va
 repetition, one at a time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

@@ -2,8 +2,6 @@
 server under the same load. The row `put` of write.py shows where our time goes.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Three processes each, callers inside the leader's. Ours: TLS 1.3, sealed log, fs
 memory only or its journal (which it never fsyncs), and no request ids. Every repetition starts new clusters.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator, Mapping
 

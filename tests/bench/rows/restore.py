@@ -4,8 +4,6 @@ Each release runs its own command against three new nodes of its own. Both resto
 Secrets that were written together, by `safe apply`, are restored together, so there are two backups.
 """
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json

@@ -4,8 +4,6 @@ Each is a real process that holds one secret. Pss (proc(5)) divides a shared pag
 this matches ten pods on one Kubernetes node.
 """
 
-from __future__ import annotations
-
 import base64
 import compileall
 import statistics

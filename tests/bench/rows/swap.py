@@ -5,8 +5,6 @@ Each sidecar is its own process, whereas the etcd watchers share one, which is c
 previous one has arrived everywhere, except at the pollers.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import operator

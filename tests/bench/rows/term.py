@@ -1,7 +1,5 @@
 """Row `term`: SIGTERM of the leader, as in every rolling upgrade, while 16 clients put through all nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import dataclasses

@@ -4,8 +4,6 @@
 files, because 1,000 processes would need 22 GiB.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import statistics
 from collections.abc import Callable

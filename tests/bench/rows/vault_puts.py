@@ -3,8 +3,6 @@
 Both clusters run throughout and take turns under load, so that a change in the host's speed affects both.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Callable, Sequence

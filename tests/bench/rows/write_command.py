@@ -3,8 +3,6 @@
 The builds take turns in a rotating order. The release runs twice, and the ratio of those two runs shows the noise.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

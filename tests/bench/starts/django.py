@@ -1,7 +1,5 @@
 """The pod of docs/examples/django, and its twin."""
 
-from __future__ import annotations
-
 import copy
 import secrets
 from typing import Final

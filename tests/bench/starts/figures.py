@@ -1,7 +1,5 @@
 """Reads what a pod's start took from its machine's logs, files and cgroups. All machines have the host's clock."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from datetime import datetime

@@ -3,8 +3,6 @@
 The kubelet, containerd and runc do most of the work, outside the pods' cgroups. So this measures the whole host.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """The pods that are compared. Each application takes one secret as a variable, a directory and a subPath file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

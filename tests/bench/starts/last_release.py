@@ -1,7 +1,5 @@
 """The sidecar's image of the last release, for pods that start beside those of this one."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Creates pods and watches them until they are Ready. It avoids kubectl, whose CPU time would delay them."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

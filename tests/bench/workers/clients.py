@@ -5,8 +5,6 @@ real one: the status file, giving memory back after a swap (both are about a pro
 `options`: `file`, which holds `env` of all and `pods` [{pod, token_file, target}]: too much for a command line.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

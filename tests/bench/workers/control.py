@@ -1,7 +1,5 @@
 """The child's side of children.Child, on asyncio. It answers lines of JSON, and exits at the end of its input."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

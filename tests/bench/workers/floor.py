@@ -1,7 +1,5 @@
 """An HTTPS server with the admin API's library and an empty handler: the lower bound for the row `put`."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

@@ -4,8 +4,6 @@ rows/big.py starts it. The option `env` is the node's environment, and `most` is
 the released one. Secrets go through the node's real keyring, Raft log and store.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

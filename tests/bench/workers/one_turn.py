@@ -3,8 +3,6 @@
 The imports are absolute, so that they find that version's product and its benchmarks.
 """
 
-from __future__ import annotations
-
 import statistics
 import sys
 

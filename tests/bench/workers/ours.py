@@ -3,8 +3,6 @@
 Started by rows/raft.py. Callers run in this process, which leads when it is asked to run them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import gc

@@ -5,8 +5,6 @@ proposes a command, and `store` applies it on three nodes. None has tokens, perm
 auditing or sidecars.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import gc

@@ -4,8 +4,6 @@ Started by peers/stock.py. The library ticks in its own thread, as it does by de
 hand), and the callers ask again from the callbacks that it calls there.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import logging

@@ -4,8 +4,6 @@ They are lighter than real tools: many share a process, and each renames one sma
 `options` are `ca_file`, `ports`, `key`, `watch` and `poll` (the files' directories), and `period` in seconds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -12,8 +12,6 @@ a rotation, pods restart more often than they must, or a change needs a person. 
 lab.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import sys

@@ -1,7 +1,5 @@
 """The cases of the matrix. Each has its own secret and workloads, and checks only what a user sees."""
 
-from __future__ import annotations
-
 import abc
 import re
 import secrets

@@ -1,7 +1,5 @@
 """The examples with an applier: PostgreSQL and Redis."""
 
-from __future__ import annotations
-
 import abc
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """The example that reads its signing keys from variables at startup."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import deque

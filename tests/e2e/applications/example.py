@@ -1,7 +1,5 @@
 """The steps that every example goes through, with only the commands that its users have."""
 
-from __future__ import annotations
-
 import abc
 import contextlib
 import http.client

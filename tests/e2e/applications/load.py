@@ -1,7 +1,5 @@
 """Sends requests to an example without pause, and deletes store pods."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import itertools

@@ -11,8 +11,6 @@ gunicorn and nginx run with common probes, and both present a token to a backend
   is repaired by the command that they print.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

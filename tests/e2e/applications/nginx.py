@@ -1,7 +1,5 @@
 """The example that reloads its certificate on a signal."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

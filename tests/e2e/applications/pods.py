@@ -1,7 +1,5 @@
 """Observes an application's pods through the API server and their volumes, without asking the store."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The measurements of one example, the rules that they must meet, and the table that shows them."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Follows the runbook in docs/audit.md for a pod whose workload has five logins, each with an applier of its own."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import tempfile

@@ -1,7 +1,5 @@
 """Databases as a team already runs them: each initializes its empty volume from the application's Kubernetes Secret."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftsafe.version import VERSION

@@ -1,7 +1,5 @@
 """A team's namespace with a database and its clients, in which a test types the manual's commands."""
 
-from __future__ import annotations
-
 import abc
 import itertools
 import re

@@ -3,8 +3,6 @@
 A pod reports before it can fail, and the report outlives it, so no pod is missed for being deleted soon.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 

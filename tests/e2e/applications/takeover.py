@@ -6,8 +6,6 @@ The server must count no failed login in the move and three rotations. After a `
 refuse the original password, and tables and views must have kept their owner.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

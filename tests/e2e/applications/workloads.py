@@ -3,8 +3,6 @@
 Both present a token to a backend, and respond with the token that it accepted.
 """
 
-from __future__ import annotations
-
 import enum
 from pathlib import Path
 from typing import Any, Final, NamedTuple

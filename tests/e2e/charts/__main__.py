@@ -9,8 +9,6 @@ If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used. Othe
 Exit code 1 if anything differs or a scenario fails. Exit code 3: this machine cannot run the lab.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import sys

@@ -1,7 +1,5 @@
 """Types the README's first example and docs/canary.md, with their sample application, and compares the output."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """Makes a random pod from a seed, with the Secrets and the ConfigMap that it refers to. The kubelet can run each one."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import random

@@ -1,7 +1,5 @@
 """Runs the commands of docs/helm.md with Helm 3 and Helm 4, and compares what the application sees after each step."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """A small chart that creates its own Secret with a random password, in the ways that public charts do."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """What happens to a random pod and its twin after their start: keys come, change and go, and containers restart."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import dataclasses

@@ -1,7 +1,5 @@
 """The parts of manifests that the random pods and the scenarios share."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Every mutation first checks whether it is needed, as one must that the API server may call again.
 """
 
-from __future__ import annotations
-
 import copy
 from typing import Final
 

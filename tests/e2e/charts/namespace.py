@@ -1,7 +1,5 @@
 """A namespace of one test, and its secrets in the store."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import secrets

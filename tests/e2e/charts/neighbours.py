@@ -1,7 +1,5 @@
 """Compares a pod with its twin while a second mutating webhook changes both, before or after raftsafe's."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Runs random pods twice, with Kubernetes Secrets and with the store, and compares what their processes see."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

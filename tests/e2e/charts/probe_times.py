@@ -3,8 +3,6 @@
 Each pod becomes Ready, and then fails one probe. Its program ignores SIGTERM.
 """
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from typing import Any, Final

@@ -4,8 +4,6 @@ A report has a line for each fact: `argument HEX`, `variable HEX`, `file PATH MO
 `time PATH MODIFIED` or `privilege NAME: VALUE`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import json

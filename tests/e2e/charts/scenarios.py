@@ -3,8 +3,6 @@
 Each scenario gets its own namespace, which has no Secrets, and raises LabError if it fails.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import secrets

@@ -12,8 +12,6 @@ does not become healthy by itself, or a write or a backup fails although the fau
 majority nor the API server. Exit code 3: this machine cannot run the lab.
 """
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import random

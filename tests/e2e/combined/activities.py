@@ -1,7 +1,5 @@
 """The operations and faults that a pair combines."""
 
-from __future__ import annotations
-
 import abc
 import contextlib
 import tempfile

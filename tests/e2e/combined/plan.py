@@ -4,8 +4,6 @@ An operation starts at least 5 s after a fault, unless `--delay` is set. A fault
 middle of an operation is not tested: it takes the majority of any three-member store.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 import random

@@ -1,7 +1,5 @@
 """Records what happened during one pair, and decides whether it passed."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Run one pair against a store in the lab, under writes and delivery."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """What the two activities of a pair share: the store, the time limits and the result."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time

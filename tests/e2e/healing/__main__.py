@@ -7,8 +7,6 @@ Exit code 1 if a write is lost, a pod's file is wrong or 30 s late, `safe doctor
 not heal by itself, or the old member displaces its replacement. Exit code 3: this machine cannot run the lab.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

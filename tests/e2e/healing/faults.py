@@ -1,7 +1,5 @@
 """The faults to inject into a member, how `safe doctor` must name each, and what counts as recovered."""
 
-from __future__ import annotations
-
 import abc
 import secrets
 from typing import Any, Final

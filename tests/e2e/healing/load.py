@@ -1,7 +1,5 @@
 """The load: `safe put` rotates a secret continuously, and its file is read in a pod on every Kubernetes node."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading

@@ -1,7 +1,5 @@
 """Records the observations for one row of the table, and decides whether it passed."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path

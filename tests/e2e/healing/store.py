@@ -1,7 +1,5 @@
 """A store in the lab, accessed only through `safe` and `kubectl`."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -7,8 +7,6 @@ Then follow "Install it" of docs/install.md in an empty directory. `python -m te
 Exit codes: 0 everything passed; 1 something failed; 3 this host lacks something.
 """
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """Run the release script, and compare two builds of the current commit."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """What users do with a published release. Each check raises LabError or AssertionError if it fails."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

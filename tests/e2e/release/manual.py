@@ -1,7 +1,5 @@
 """Find the manual's code blocks that the rehearsal runs."""
 
-from __future__ import annotations
-
 import re
 
 from ...lab.host import ROOT, LabError

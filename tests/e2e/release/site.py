@@ -1,7 +1,5 @@
 """A lab with two registries, in the first of which a release is published."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -5,8 +5,6 @@ comparison without a hold. If a lab is running in RAFTSAFE_LAB, that lab and any
 Otherwise, a lab is started and removed. Exit code 3: this host cannot run the lab.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The fixtures `shop` and `hold`, and the figures at the end of the output."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Generator, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A namespace with a web application and one secret, and the measurement of what its customers see."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

@@ -1,7 +1,5 @@
 """The pipelines of docs/git.md, for test_pipelines.py. The chart has `verify`, so they only deploy."""
 
-from __future__ import annotations
-
 import yaml
 
 from . import sharing

@@ -1,7 +1,5 @@
 """What the tests expect after a wrong and after a right key."""
 
-from __future__ import annotations
-
 from .environment import Run
 from .release import Release
 from .traffic import KEY_REJECTED

@@ -1,7 +1,5 @@
 """The team's CI. It runs shell commands in one folder, as a service account with the roles of docs/access.md."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The payment provider. It runs outside the cluster, in the network of the lab's hub."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import threading

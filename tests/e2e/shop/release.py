@@ -1,7 +1,5 @@
 """The Helm release of one environment: its values, its keys, and which keys its processes saw."""
 
-from __future__ import annotations
-
 import enum
 import itertools
 import secrets

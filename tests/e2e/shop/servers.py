@@ -1,7 +1,5 @@
 """The shop's images, and the web servers that can take the place of its Django."""
 
-from __future__ import annotations
-
 import hashlib
 import tempfile
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Lets tests in several processes share two CPUs and one store, through locks on files in the lab's folder."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import itertools

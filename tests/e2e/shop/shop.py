@@ -11,8 +11,6 @@ servers.py       the images, and the web servers in nextjs/ and rails/
 chart/, jobs.c   the application, whose web server is chart/files/shop.py
 """
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 import shutil

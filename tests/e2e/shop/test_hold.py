@@ -3,8 +3,6 @@
 Staging has one web server, and production three. Without a hold, the same runs must show the failed requests.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

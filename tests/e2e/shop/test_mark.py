@@ -1,7 +1,5 @@
 """Once a secret is marked with --always-canary, a wrong key fails no request, although its write asks for no canary."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager

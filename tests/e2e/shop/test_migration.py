@@ -1,7 +1,5 @@
 """Types the recipe "A chart with a migration" of docs/git.md, and checks each row of its table with Helm 4."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Staging and production move to the store from one folder, and neither's move changes what the other runs with."""
 
-from __future__ import annotations
-
 from .environment import PASSED
 from .release import Release, Source
 from .shop import Shop

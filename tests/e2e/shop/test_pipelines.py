@@ -3,8 +3,6 @@
 With a put, only the check uses the key: no pod has `verify`, and the worker has no port.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

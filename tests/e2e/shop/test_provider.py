@@ -1,7 +1,5 @@
 """A right key passes although the provider is slow, or fails some calls."""
 
-from __future__ import annotations
-
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
 

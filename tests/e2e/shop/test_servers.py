@@ -1,7 +1,5 @@
 """The same annotation protects the shop if its web server is Next.js or Rails."""
 
-from __future__ import annotations
-
 import pytest
 
 from .environment import PASSED, UNDONE

@@ -1,7 +1,5 @@
 """Customers: five requests a second through a Service, each over a new connection and without a retry."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 from collections import Counter

@@ -8,8 +8,6 @@ Exit code 1 if the trouble does not show, a pod waits where it should not or rea
 `safe doctor` is not the cause, or anything does not recover by itself. Exit code 3: this machine cannot run the lab.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import sys

@@ -1,7 +1,5 @@
 """Troubles in which other pods take the cluster's capacity. No moved pod may wait for their end."""
 
-from __future__ import annotations
-
 import json
 import time
 from datetime import datetime

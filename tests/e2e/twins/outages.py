@@ -1,7 +1,5 @@
 """Troubles in which something that a pod may need is stopped or unreachable."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """What one trouble did to the twins, the rules that this must meet, and the table that shows it."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Takes the twins through one trouble, and records what happens to them."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading

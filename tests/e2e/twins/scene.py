@@ -3,8 +3,6 @@
 Each application reports what it reads in a directory of the host, so it can be observed without the API server.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import shutil

@@ -1,7 +1,5 @@
 """What every trouble declares, and the steps that a row takes it through."""
 
-from __future__ import annotations
-
 import abc
 import contextlib
 import functools

@@ -2,8 +2,6 @@
 time. Python imports this at startup if its folder is in PYTHONPATH. OpenSSL still uses the real time.
 """
 
-from __future__ import annotations
-
 import datetime
 import os
 import time

@@ -4,8 +4,6 @@ It reads VAULT_ADDR and VAULT_TOKEN, and runs in the node's image. It shares its
 kube-apiserver that accepts this plugin confirms them too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """Looks for the keys of an identity in bytes, in every encoding in which they are ever stored."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable, Mapping
 

@@ -2,8 +2,6 @@
 only the Secret, which is in an in-memory API server that enforces the manifests' permissions.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import sys

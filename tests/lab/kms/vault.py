@@ -1,7 +1,5 @@
 """A real Vault in memory with its transit engine, and plugins for it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import secrets

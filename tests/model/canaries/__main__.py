@@ -4,8 +4,6 @@ Exit code 1 if a pod gets a value before the held pod has passed although the pu
 undone, if the workload that the put named does not go first, or if a waiting canary keeps committing.
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 import sys

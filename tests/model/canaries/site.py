@@ -1,7 +1,5 @@
 """Two secrets and two namespaces, with a model of Kubernetes' controllers and of safe-control. The store is real."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -1,7 +1,5 @@
 """What the put says about the held workload is what happens, whatever follows in the cluster."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

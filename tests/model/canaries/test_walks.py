@@ -1,7 +1,5 @@
 """A short run of the random walks. `python -m tests.model.canaries --seeds 1 --first SEED` shows one step by step."""
 
-from __future__ import annotations
-
 import pytest
 
 from .walk import Walk

@@ -1,7 +1,5 @@
 """One random walk: a random site, one or two writes, and random events until the canaries have ended."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections import defaultdict

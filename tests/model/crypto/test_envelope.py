@@ -2,8 +2,6 @@
 damaged. A record decrypts only to what was written at that position of that file.
 """
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -2,8 +2,6 @@
 decrypts correctly on every node that has its key, and never to anything else.
 """
 
-from __future__ import annotations
-
 import msgpack
 import pytest
 from hypothesis import settings

@@ -1,7 +1,5 @@
 """Runs one secret's history through a real store and hub, and a sidecar's inventory, schedule, renderer and files."""
 
-from __future__ import annotations
-
 import msgpack
 
 from raftsafe.node.delivery.greeter import HelloCheck

@@ -1,7 +1,5 @@
 """The hub's neighbors in its model test: a store, a sidecar, and a naive implementation of the access rules."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import msgpack

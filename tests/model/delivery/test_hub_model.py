@@ -6,8 +6,6 @@ test checks that the naive access rules allow it, and that versions and indexes 
 it checks that every sidecar holds exactly what it should.
 """
 
-from __future__ import annotations
-
 import os
 import random
 

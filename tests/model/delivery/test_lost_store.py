@@ -1,7 +1,5 @@
 """A value from a lost store stays in a pod until the new store withdraws it, even if the pod misses that change."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.store import commands as c

@@ -1,7 +1,5 @@
 """The node takes a withdrawn value from a sidecar that forgets a removal when the next version follows it."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.store import commands as c

@@ -5,8 +5,6 @@ correct. A sidecar that reports its capacity never sees a failed write, and has 
 would get.
 """
 
-from __future__ import annotations
-
 import os
 import random
 

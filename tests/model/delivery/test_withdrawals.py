@@ -3,8 +3,6 @@
 The store, the hub, and the sidecar's inventory, schedule, renderer and files are real. The test searches the volume.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import errno
 import random

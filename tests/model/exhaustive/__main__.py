@@ -1,7 +1,5 @@
 """Runs every sequence of commands from every kind of state: python -m tests.model.exhaustive [--depth N] [--state TEXT]."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import concurrent.futures

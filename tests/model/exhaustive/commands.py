@@ -1,7 +1,5 @@
 """The commands that are combined: what each sends, and what its user expects afterwards."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """What a user expects of a secret, derived only from the commands and their responses, and never from the store."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import NamedTuple
 

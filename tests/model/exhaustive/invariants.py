@@ -1,7 +1,5 @@
 """What must hold after every command, in the terms of its user. Each check raises Violation."""
 
-from __future__ import annotations
-
 import json
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Runs every sequence of commands up to a depth, from each kind of state, and checks the invariants after each."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections import Counter

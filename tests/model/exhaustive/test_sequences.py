@@ -1,7 +1,5 @@
 """The first level of the exhaustive search, and the table's agreement with the store and with the manual."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """One secret in a real store, changed through the real request handlers and command builders, without processes."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import dataclasses

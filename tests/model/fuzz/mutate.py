@@ -4,8 +4,6 @@ checks.
 Bit flips alone rarely get past the first check. All randomness comes from `rng`, so a seed reproduces a run.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any, Final
 

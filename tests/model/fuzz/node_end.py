@@ -3,8 +3,6 @@
 It handles thousands of streams a second. Any error that it logs is raised.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

@@ -4,8 +4,6 @@ An input is 8 control bytes, followed by frames. The control bytes choose the ch
 workloads' writes.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftsafe.sidecar.wire import messages as m

@@ -4,8 +4,6 @@ Each target takes one input (see seeds.py). Any exception is a finding, except a
 catches.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections.abc import Callable, Iterator

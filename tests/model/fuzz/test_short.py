@@ -1,7 +1,5 @@
 """Runs a few thousand inputs for each target, and checks that the fuzzer detects a planted bug."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Pods with random combinations of annotations. A Case holds the user's intent, and `pod()` turns it into a manifest."""
 
-from __future__ import annotations
-
 import json
 import random
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ volume is a directory, and container paths are resolved through the mounts.
 https://kubernetes.io/docs/tasks/inject-data-application/define-interdependent-environment-variables/
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

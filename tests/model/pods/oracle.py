@@ -1,7 +1,5 @@
 """What docs/reference/pods.md and docs/reference/settings.md promise for a Case. It shares no code with the product."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

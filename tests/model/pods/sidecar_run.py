@@ -2,8 +2,6 @@
 the template process or notifications.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from unittest import mock

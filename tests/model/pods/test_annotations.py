@@ -5,8 +5,6 @@ The real admission code, kubelet.py and sidecar_run.py run in turn, and the resu
 MODEL_PODS sets the number of pods for a longer run. A failure prints its seed and the pod.
 """
 
-from __future__ import annotations
-
 import collections
 import json
 import os

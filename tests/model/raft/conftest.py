@@ -1,7 +1,5 @@
 """Real AES-GCM file keys that do not use raftsafe.node.crypto, which raftsafe.node.raft does not import either."""
 
-from __future__ import annotations
-
 import pytest
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM

@@ -5,8 +5,6 @@ Every step must follow the rules. Any majorities of two consecutive configuratio
 that the available members could not commit. Once all wanted members are present and caught up, exactly those vote.
 """
 
-from __future__ import annotations
-
 import itertools
 
 from hypothesis import strategies as st

@@ -2,8 +2,6 @@
 If any byte before the end is changed, the node stops.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from pathlib import Path

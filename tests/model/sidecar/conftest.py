@@ -1,7 +1,5 @@
 """Strategies for names and messages, shared by the models of the sidecar."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -5,8 +5,6 @@ The oracle does not know the session's internals. It checks each of the session'
 streams.
 """
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st

@@ -5,8 +5,6 @@ members, and runs canaries, rotations and purges. Raft's invariants are checked 
 the final history must be linearizable.
 """
 
-from __future__ import annotations
-
 import argparse
 import collections
 import sys

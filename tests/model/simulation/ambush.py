@@ -5,8 +5,6 @@ outgoing messages, and crash the node just after one. A correct node loses nothi
 node's driver may make.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftsafe.node.raft.interfaces import NOOP

@@ -4,8 +4,6 @@ Each breakage replaces one method to reproduce a bug that a Raft implementation 
 until a check catches it. Counting a response from an earlier term is not included, because it did no harm in 110 seeds.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Deliberate breakages of how damage is found and repaired; see breakages.py."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest import mock
 

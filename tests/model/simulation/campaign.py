@@ -1,7 +1,5 @@
 """One seeded run: clients write and read while faults come and go; then everything heals and the history is checked."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Clients of the simulated store. Each runs puts and gets in sequence, and records the responses."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from raftsafe.node.raft.state import APPLIED, READ

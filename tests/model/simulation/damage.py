@@ -3,8 +3,6 @@
 The usual checks apply: the witness detects a member that starts with less than it has acknowledged.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftsafe.model.errors import Damage

@@ -4,8 +4,6 @@ Writes go to a cache, and a sync makes them durable. A power loss keeps the dura
 cache (a torn write). A process crash keeps everything. File names are durable once the directory is synced.
 """
 
-from __future__ import annotations
-
 import errno
 import math
 import random

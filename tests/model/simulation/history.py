@@ -7,8 +7,6 @@ another ended never sees, or makes, an older version. A write whose answer was l
 or never.
 """
 
-from __future__ import annotations
-
 import dataclasses
 
 

@@ -1,7 +1,5 @@
 """The real store as the simulation's state machine, and the commands that clients send to it."""
 
-from __future__ import annotations
-
 import hashlib
 
 import msgpack

@@ -3,8 +3,6 @@
 Exit code 1 if a breakage survives all seeds, because the simulation would then miss that bug in the real code too.
 """
 
-from __future__ import annotations
-
 import argparse
 import concurrent.futures
 import multiprocessing

@@ -2,8 +2,6 @@
 copy. All versions that any node has held must form one history, in which adjacent versions accept each other.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 

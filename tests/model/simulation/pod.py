@@ -1,7 +1,5 @@
 """One simulated pod: a node's driver in virtual time, around the real core, log and store."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Puts and purges secrets. Whenever a node reports a purge as complete, its disk is searched for the value."""
 
-from __future__ import annotations
-
 import functools
 from typing import Any
 

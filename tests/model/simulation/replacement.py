@@ -4,8 +4,6 @@ point and stays, while leaders change and all members restart.
 Replaced members are never told to stop here, because those of an older release cannot be.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from .campaign import Campaign, Report

@@ -2,8 +2,6 @@
 versions that any node has held must form one history, in which no pod returns to an older version.
 """
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

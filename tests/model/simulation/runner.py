@@ -1,7 +1,5 @@
 """Runs many seeds in parallel, on all cores."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import dataclasses
 import multiprocessing

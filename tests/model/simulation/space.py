@@ -1,7 +1,5 @@
 """Full volumes, whose members delete their files and write them again (node/raftsafe/node/raft/reclaim.py)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftsafe.node.raft import reclaim

@@ -1,7 +1,5 @@
 """Breakages that only a rare fault exposes, each with that fault. A seed draws only a few of all faults."""
 
-from __future__ import annotations
-
 import pytest
 
 from . import ambush, breakages

@@ -1,7 +1,5 @@
 """Every flipped bit and every truncation of a small log, and a crash at each step of a repair."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

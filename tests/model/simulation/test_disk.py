@@ -1,7 +1,5 @@
 """The WAL on a disk that distinguishes a process crash from a power loss."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 from unittest import mock

@@ -1,7 +1,5 @@
 """The linearizability checker accepts valid example histories, and reports invalid ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from .history import Operation, Violation, check

@@ -1,7 +1,5 @@
 """A seed replays identically, and every breakage still applies to the code."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -6,8 +6,6 @@ disks instead of trusting any node, so it detects the bug itself. Disks are iden
 still counts for what it held at the time.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -4,8 +4,6 @@ Every choice comes from one seeded generator, events are ordered by (time, seque
 same seed gives the same run, byte for byte (`World.trace` hashes every message and every durable batch).
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import heapq

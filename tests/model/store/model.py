@@ -1,7 +1,5 @@
 """What the store should do with each command at level 8, written over a plain dict."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

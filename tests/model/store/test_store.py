@@ -1,7 +1,5 @@
 """The store against a plain dict: every command, retries, snapshots at any time, limits small enough to be reached."""
 
-from __future__ import annotations
-
 from typing import Any, get_args
 
 import msgpack

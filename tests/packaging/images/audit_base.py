@@ -5,8 +5,6 @@ Debian rebuilds its image when packages in it get fixes, and moves the tag. This
 Exit codes: 0 the tag names the pinned digest; 1 it has moved; 3 the registry could not be asked.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -5,8 +5,6 @@ pip-audit exits with 0 even if it skipped a package that it could not look up. T
 Exit codes: 0 no known vulnerabilities; 1 some; 3 at least one package could not be looked up.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -5,8 +5,6 @@ image. RAFTSAFE_LAYOUTS names a directory with a release's images, to test those
 namespace with the image's file system read-only, tmpfs where the manifests have it, and a non-root user.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -3,8 +3,6 @@
 python -m tests.packaging.images.figures IMAGE...      images in Buildah's store; needs root
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

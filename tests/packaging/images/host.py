@@ -1,7 +1,5 @@
 """Runs and installs programs on the host that builds the images."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -8,8 +8,6 @@ Volumes: kubernetes/pkg/volume/emptydir, projected (modes), volume_linux.go (fsG
 pkg/kubelet/kubelet_pods.go.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The images' contents and labels, and that they run read-only and without root."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Injected pods under runc (runtime.py): who can read the files, and what a restart changes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

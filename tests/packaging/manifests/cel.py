@@ -1,8 +1,6 @@
 """The CEL expressions of manifests, evaluated by another implementation of the language than the API server's. It does
 not know types or cost limits, which an API server adds. https://kubernetes.io/docs/reference/using-api/cel/"""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from typing import Any

@@ -3,8 +3,6 @@
 Set KUBECTL and HELM to use other binaries.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import subprocess

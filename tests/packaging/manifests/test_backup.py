@@ -1,7 +1,5 @@
 """The backup component is valid, meets the restricted standard, and has only the permissions that it needs."""
 
-from __future__ import annotations
-
 import subprocess
 from typing import Any
 

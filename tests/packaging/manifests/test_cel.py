@@ -2,8 +2,6 @@
 server checks types and cost limits.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """The Helm chart, rendered by a real helm, matches the output of `safe install` for the same options."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

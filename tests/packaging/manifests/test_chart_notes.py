@@ -1,7 +1,5 @@
 """The warnings that Helm prints after an installation or upgrade."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

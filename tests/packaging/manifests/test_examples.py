@@ -1,7 +1,5 @@
 """The samples in docs/examples that run an applier build with kustomize, and are valid for Kubernetes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import kubernetes_validate

@@ -2,8 +2,6 @@
 metrics and labels exist in a node's /metrics.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import re

@@ -5,8 +5,6 @@ code 1 if a rejection is not the expected one, if the secret value reaches an at
 clients are not served afterwards.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import sys

@@ -1,7 +1,5 @@
 """Attacks on the admin API over HTTP: paths, sizes, request smuggling, replays and privilege escalation."""
 
-from __future__ import annotations
-
 import base64
 import urllib.parse
 

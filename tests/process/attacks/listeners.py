@@ -1,7 +1,5 @@
 """Attacks on the peer port, and traffic that is sent to the wrong one of the three ports."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import resource

@@ -3,8 +3,6 @@
 They run concurrently in threads, because they mostly wait.
 """
 
-from __future__ import annotations
-
 import contextlib
 import select
 import time

@@ -1,7 +1,5 @@
 """One attack and its result, which must be exactly the expected rejection."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Callable

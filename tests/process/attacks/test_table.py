@@ -1,7 +1,5 @@
 """Which results of an attack count as passed."""
 
-from __future__ import annotations
-
 import pytest
 
 from .table import Attack, meet, printed

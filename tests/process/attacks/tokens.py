@@ -1,7 +1,5 @@
 """Tokens that are forged, borrowed, old, or made for another listener."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """Attacks through a pod's volume and configuration, and on a node's audit log."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

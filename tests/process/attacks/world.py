@@ -4,8 +4,6 @@ sockets. The targets are the real processes of `safe dev`.
 It uses no client library, which would correct malformed requests.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import socket

@@ -11,8 +11,6 @@ Exit code 1 if there is a difference that allowed.py does not list. Exit code 3:
 the programs of tests/lab/install.
 """
 
-from __future__ import annotations
-
 import argparse
 import functools
 import signal

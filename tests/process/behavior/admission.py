@@ -1,7 +1,5 @@
 """A real API server that sends each pod to the webhook of one of two commits, chosen by a label."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import itertools

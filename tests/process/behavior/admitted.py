@@ -4,8 +4,6 @@ It applies the kubelet's rules to the spec, and knows the injected containers on
 containers may have their names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ An entry applies only if its release is the old commit, so it expires with the n
 both the input and the new result, or it would hide the next break.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Gives the same inputs to two commits, and collects the differences."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections import Counter

@@ -1,7 +1,5 @@
 """What differs between two commits for one input."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Amounts are integers in millicores or MiB. A quota has the room that the pods need without a sidecar, and a little more.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import random

@@ -1,7 +1,5 @@
 """Starts the programs of any commit, with the packages of this interpreter."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

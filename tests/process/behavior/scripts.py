@@ -3,8 +3,6 @@
 There are only a few values and grants, so that they repeat as they do in a pipeline.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import shlex

@@ -1,7 +1,5 @@
 """A store node, two sidecars and `safe`, all of one commit, and what can be seen of them after a command."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 from dataclasses import dataclass, field

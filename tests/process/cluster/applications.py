@@ -1,7 +1,5 @@
 """A cluster whose pods have applications that are notified and checked by HTTP, and a watcher of their files."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

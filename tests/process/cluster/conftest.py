@@ -1,7 +1,5 @@
 """Fixtures for clusters of real processes, and for running `safe dev` as a user would."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

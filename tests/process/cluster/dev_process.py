@@ -1,7 +1,5 @@
 """Runs `safe dev` as a user would."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

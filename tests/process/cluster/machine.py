@@ -1,7 +1,5 @@
 """Runs the pods of an in-memory API server as real processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Reads the commands of the pages that the tests follow verbatim."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """How long the tests wait for real processes."""
 
-from __future__ import annotations
-
 import functools
 
 from ... import waiting

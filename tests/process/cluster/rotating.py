@@ -1,7 +1,5 @@
 """A real store with generated secrets, and the sidecars that receive them."""
 
-from __future__ import annotations
-
 from raftsafe.dev.chaos.links import LinkedCluster
 from raftsafe.model.api import routes
 

@@ -1,7 +1,5 @@
 """Reads the metrics of a running store, or destroys all of its data."""
 
-from __future__ import annotations
-
 import http.client
 import shutil
 import ssl

@@ -1,8 +1,6 @@
 """A real kube-apiserver calls the real webhook, with the manifests' configuration and role, and judges the injected
 pods in server-side dry runs. ADMISSION_NAMESPACES sets the number of random namespaces for a longer run."""
 
-from __future__ import annotations
-
 import base64
 import collections
 import contextlib

@@ -1,7 +1,5 @@
 """An applier on real nodes and sidecars: a rotation with a dead leader, a canary, and a restore after a total loss."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import signal

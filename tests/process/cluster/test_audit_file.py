@@ -2,8 +2,6 @@
 secret value appears in it, in the log or in the metrics.
 """
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

@@ -1,7 +1,5 @@
 """Backups of real nodes are saved during writes and node failures, and verified with and without the store."""
 
-from __future__ import annotations
-
 import base64
 import os
 import subprocess

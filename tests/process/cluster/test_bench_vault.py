@@ -1,7 +1,5 @@
 """The Vault benchmark runs, or reports why it cannot. Its figures are not checked."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

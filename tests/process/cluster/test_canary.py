@@ -2,8 +2,6 @@
 all pods even if the leader dies. The applications are notified by HTTP.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 import shlex

@@ -2,8 +2,6 @@
 server that enforces the command's documented permissions.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

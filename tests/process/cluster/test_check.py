@@ -1,7 +1,5 @@
 """Runs `safe dev --check`, which tests all of the product's promises in one command."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

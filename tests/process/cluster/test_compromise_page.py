@@ -1,7 +1,5 @@
 """Runs the runbook in docs/audit.md verbatim, against real nodes and sidecars. Only kubectl is faked."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ The test runs this module as a program, in its own mount namespace. To test an e
 as the argument.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """`safe dev` as a user runs it: it starts, reports conflicts, restarts dead processes, and leaves nothing behind."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import itertools

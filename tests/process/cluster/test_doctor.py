@@ -2,8 +2,6 @@
 reaches the nodes through an in-memory API server (tests/fakes/installation.py).
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

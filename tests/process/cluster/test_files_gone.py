@@ -2,8 +2,6 @@
 no acknowledged write.
 """
 
-from __future__ import annotations
-
 import base64
 import shutil
 import time

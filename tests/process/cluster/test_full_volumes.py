@@ -1,7 +1,5 @@
 """Three real nodes on small volumes. Each test runs this module as a program, in its own mount namespace."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import errno

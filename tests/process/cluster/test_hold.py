@@ -1,7 +1,5 @@
 """A real store tells a real sidecar with `hold=yes` that its pod starts with a value on trial."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

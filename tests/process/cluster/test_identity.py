@@ -1,7 +1,5 @@
 """Identity and permissions with real processes: three nodes, a sidecar, `safe`, and a fake API server."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

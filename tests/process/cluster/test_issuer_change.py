@@ -3,8 +3,6 @@
 Nodes and sidecars are real. The pods' tokens expire within seconds, so open streams are renewed during the test.
 """
 
-from __future__ import annotations
-
 import re
 import signal
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Rotates every key of a store during writes and reads, while nodes are killed."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

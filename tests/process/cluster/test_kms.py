@@ -1,7 +1,5 @@
 """A store with a KMS: real nodes, init containers, plugins and Vault. Each test depends on the previous one."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

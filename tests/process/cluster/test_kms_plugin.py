@@ -1,7 +1,5 @@
 """Checks the test plugin and the node's client, each against an independent Go implementation."""
 
-from __future__ import annotations
-
 import base64
 import json
 import secrets

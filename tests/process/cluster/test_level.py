@@ -1,7 +1,5 @@
 """A new store starts at the newest level, keeps it after a restart, and rejects a release that cannot read it."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 

@@ -4,8 +4,6 @@ This finds bugs in those tests before they run on a real cluster. It omits the t
 `safe chaos pods` (see test_chaos_pods.py), and doctor, because safe-control has no pods here.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """`safe rollout status` and `safe history --pods` without Kubernetes, while a real node is lost with its pods."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

@@ -1,7 +1,5 @@
 """The latency metrics of real nodes: until a change is acknowledged, on disk, and in a pod's files."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -4,8 +4,6 @@ The annotations and nginx's configuration come from that page too. The pods shar
 its own port and directory, and its sidecar finds nginx by a PID file instead of by name.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """A user's check decides a paused canary. The applications' own health check accepts every value but b"wrong"."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

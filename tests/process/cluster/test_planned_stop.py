@@ -1,7 +1,5 @@
 """Stops the leader gracefully, as a rolling update does. No write is lost, fails or is applied twice."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import signal

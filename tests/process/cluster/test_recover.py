@@ -1,7 +1,5 @@
 """Recovers a store of real nodes from one volume, after the other two are lost."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -3,8 +3,6 @@ the Secret is the identity's directory. The Kubernetes node of a deleted pod cou
 wait for its kubelet is an error.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

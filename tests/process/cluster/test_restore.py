@@ -2,8 +2,6 @@
 restored store lacks.
 """
 
-from __future__ import annotations
-
 import base64
 import threading
 from pathlib import Path

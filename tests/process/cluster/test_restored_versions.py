@@ -1,7 +1,5 @@
 """All volumes are restored from copies, and a new value gets the number of one that a pod already has."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

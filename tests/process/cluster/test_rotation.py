@@ -1,7 +1,5 @@
 """Generated secrets on real nodes and sidecars: the manual's page, a dead node, a node without quorum, a lost store."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """The nightly job as it runs in a cluster: its own command, its own account, real nodes."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

@@ -1,7 +1,5 @@
 """Damaged files that were set aside on a small volume. The test runs this module as a program, in a mount namespace."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

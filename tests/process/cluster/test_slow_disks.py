@@ -1,7 +1,5 @@
 """While the disks of a majority are slower than SAFE_DISK_STALL, the errors, the logs and doctor say so."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A busy host or a slow link delays the handshake with every node alike. That is not an outage."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -3,8 +3,6 @@
 A pod must never silently keep an old value, lose a file that nobody withdrew, or be wrongly counted as up to date.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import shutil

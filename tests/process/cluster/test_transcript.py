@@ -4,8 +4,6 @@ In each block after the marker, a line that begins with `$ ` runs in bash. The l
 combined standard output and error, apart from ports, times and pod numbers. `...` stands for any lines but warnings.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

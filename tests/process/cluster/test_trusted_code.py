@@ -1,7 +1,5 @@
 """docs/internals/auditing.md names every module that holds a value or the root key. Real processes are traced."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """All three volumes are restored from copies of different moments, as a cluster backup takes them under writes."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Serves the real webhook in this process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

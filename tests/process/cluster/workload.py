@@ -1,7 +1,5 @@
 """The secrets of the workload demo/web in `safe dev`, and the files in its pod."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Writes to a real store in the background, while a test disturbs it."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import threading

@@ -5,8 +5,6 @@ command itself is killed while a command runs. Exit code 1 if an acknowledged wr
 torn or older file, or if a phase does not finish. `--only` takes the name of a phase, or a prefix of it.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import signal

@@ -1,7 +1,5 @@
 """Saves and restores backups, and recovers a store from one node, while a node or the command is killed."""
 
-from __future__ import annotations
-
 import base64
 import functools
 import json

@@ -1,7 +1,5 @@
 """Rotates and retires each key while the leader or the command is killed."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import time

@@ -1,7 +1,5 @@
 """What the steps share: the store, `safe`, and a way to kill a process while a command runs."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools

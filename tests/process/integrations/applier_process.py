@@ -1,7 +1,5 @@
 """Runs `safe-applier` as a process, and calls it as the sidecar does."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import socket

@@ -4,8 +4,6 @@ A thread of each cluster stands in for the kubelet and the Deployment controller
 The database is a set of passwords, and its appliers follow the contract of docs/reference/own-applier.md.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading

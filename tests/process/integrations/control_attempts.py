@@ -3,8 +3,6 @@
 A function yields one response for each of its attempts. Requests to the API server are dry runs, which pass admission.
 """
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 from base64 import b64encode

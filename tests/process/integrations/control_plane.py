@@ -1,7 +1,5 @@
 """A real kube-apiserver on loopback, and real store nodes that rely on it for tokens and permissions. No pod runs."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import ssl

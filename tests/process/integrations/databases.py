@@ -1,7 +1,5 @@
 """Database servers that an application already uses, with a login and a table of its own."""
 
-from __future__ import annotations
-
 import abc
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """A SafeSecret in a real API server with its garbage collector, a real store, and sidecars whose files are watched."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import shlex

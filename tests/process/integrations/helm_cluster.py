@@ -1,7 +1,5 @@
 """A real API server into which Helm or server-side apply installs the chart."""
 
-from __future__ import annotations
-
 import itertools
 import json
 

@@ -1,7 +1,5 @@
 """Helm releases on a real API server, with a real store and the real webhook. No pod runs."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """A real store that has a tenant's original login, and the applier behind its sidecar."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 

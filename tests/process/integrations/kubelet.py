@@ -1,7 +1,5 @@
 """Stands in for the kubelet behind a real API server. It only forwards ports (v4.channel.k8s.io), to local processes."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket

@@ -4,8 +4,6 @@ The API server, the Deployment controller, both webhooks, the nodes, the sidecar
 for the scheduler and the kubelet, and safe-control's restarts run without the rest of it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

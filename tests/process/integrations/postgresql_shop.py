@@ -1,7 +1,5 @@
 """A real store with the secrets of the PostgreSQL example, and logins to its database."""
 
-from __future__ import annotations
-
 import os
 
 import psycopg

@@ -1,7 +1,5 @@
 """An application with a database of its own, whose login is rotated or left alone. Probes treat both alike."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from collections.abc import Callable, Iterator

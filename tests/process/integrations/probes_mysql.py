@@ -1,7 +1,5 @@
 """What applications and their administrators do in MySQL and MariaDB. All but the last probes leave the login working."""
 
-from __future__ import annotations
-
 import re
 
 import pymysql

@@ -1,7 +1,5 @@
 """What applications and their administrators do in PostgreSQL. Each probe leaves the login working."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import threading

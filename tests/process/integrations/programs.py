@@ -1,7 +1,5 @@
 """Finds and runs other projects' programs, and the code blocks of the manual."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

@@ -4,8 +4,6 @@ Each is set up by `master`, an administrator with no more rights than a managed 
 and CREATEDB, and on MySQL and MariaDB the list that Azure documents, without SUPER, FILE or SYSTEM_USER.
 """
 
-from __future__ import annotations
-
 import abc
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """`always_canary` is honored, refused or reported while a node, `safe`, safe-control or the CRD is of 0.10.0."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

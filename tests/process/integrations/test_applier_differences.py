@@ -1,7 +1,5 @@
 """Does the same things with an untouched login and with a rotated one, and compares that with the manual's table."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shlex

@@ -1,7 +1,5 @@
 """`safe-applier` on MySQL and MariaDB."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 

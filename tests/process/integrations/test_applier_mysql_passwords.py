@@ -1,7 +1,5 @@
 """`safe-applier` on MySQL with one user, whose two passwords must serve a version's three values."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import threading

@@ -1,7 +1,5 @@
 """`safe-applier` on a PostgreSQL server whose administrator is no superuser, unless a test says otherwise."""
 
-from __future__ import annotations
-
 import psycopg
 import pytest
 

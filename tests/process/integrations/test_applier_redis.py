@@ -1,7 +1,5 @@
 """`safe-applier` on Redis, and the short applier that is the example of the contract."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -3,8 +3,6 @@
 After each, the application's login must work, and the retired one and a stranger's must not.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 

@@ -1,7 +1,5 @@
 """What `safe-applier` does on every kind of server. The tests of a kind share one server, as applications do."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from urllib.parse import quote

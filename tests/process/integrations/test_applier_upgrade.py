@@ -1,7 +1,5 @@
 """The applier of a release takes a login over, and this one takes its place with the same rights and variables."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """`safe-applier` with the PostgreSQL sample's set-up and a real store, also behind PgBouncer with Debian's lighttpd."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import shutil

@@ -1,7 +1,5 @@
 """The admission policy that protects the backup PVC, on a real API server."""
 
-from __future__ import annotations
-
 import yaml
 
 from .control_plane import control_plane

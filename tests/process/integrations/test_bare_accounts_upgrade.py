@@ -1,7 +1,5 @@
 """The CRD, safe-control and `safe` of 0.9.0 refuse a grant or an applier without a namespace."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """The recipe "Write from CI", typed from the manual. Only the CI providers and the kubelet are stand-ins."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -3,8 +3,6 @@
 Each replica's Service leads to the other one.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import ssl

@@ -4,8 +4,6 @@ Two stores are installed. The one in `raftsafe` may restart everywhere, and the 
 controller and no pod runs.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import itertools

@@ -1,7 +1,5 @@
 """What Helm, kubectl and Argo CD's health check make of a SafeSecret, judged by a sidecar's files."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -3,8 +3,6 @@
 There is no kubelet, so the tests call safe-control's webhook keeper themselves.
 """
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

@@ -1,7 +1,5 @@
 """Generated fields against a real API server: admission of a SafeSecret, the controller, and the list of pods."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 

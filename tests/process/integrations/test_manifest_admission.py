@@ -1,7 +1,5 @@
 """`safe doctor -f` asks a real API server, with the real webhook, an admission policy, Pod Security and quotas."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """`safe doctor` checks manifests and live workloads with a team's rights, on a real API server."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """`safe apply` of a file for many namespaces, with a real API server and a kubeconfig."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -3,8 +3,6 @@
 test_bare_accounts_upgrade.py has the old CRD, and such a grant with the old safe-control.
 """
 
-from __future__ import annotations
-
 import json
 import uuid
 

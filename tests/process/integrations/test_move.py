@@ -1,7 +1,5 @@
 """`safe move` with Helm 3 and Helm 4, on a real API server. tests/e2e/charts/guide.py does the same with pods."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import json

@@ -1,7 +1,5 @@
 """`safe move` reads entrypoints with the real crane, from a registry on a loopback port."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

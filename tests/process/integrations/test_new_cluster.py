@@ -1,7 +1,5 @@
 """Types docs/new-cluster.md, with other names than its own, against two clusters and one database (clusters.py)."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import time

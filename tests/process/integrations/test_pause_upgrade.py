@@ -1,7 +1,5 @@
 """A request to pause is honored or refused while a node, `safe`, safe-control or the CRD is of 0.8.0."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

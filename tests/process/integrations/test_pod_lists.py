@@ -1,7 +1,5 @@
 """A node's lists of pods and workloads follow a real API server, without reading all objects again."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -3,8 +3,6 @@
 No controller runs, so a deleted namespace stays. Each test therefore has a store in another one.
 """
 
-from __future__ import annotations
-
 import itertools
 import sys
 

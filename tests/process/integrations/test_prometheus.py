@@ -4,8 +4,6 @@ The test does the operator's part: it turns each ServiceMonitor into a scrape jo
 durations are shortened by the same factor.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

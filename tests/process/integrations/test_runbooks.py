@@ -4,8 +4,6 @@ There is no kubelet, so the tests call a node's identity keeper and the init con
 restoring etcd, they put the earlier objects back. RAFTSAFE_LEAVING_SECRETS=200 moves that many secrets back.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -3,8 +3,6 @@
 A real API server admits the objects. The commands of both CronJobs run as local processes, with folders as volumes.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import shlex

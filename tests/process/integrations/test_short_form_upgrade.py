@@ -3,8 +3,6 @@
 Two tests also cover a marked secret's hold. The CRD has no part in a pod's check.
 """
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """`--strict-reveal` is honored, refused or reported while a part is of 0.10.0."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

@@ -4,8 +4,6 @@ Store nodes, sidecars, the applier and the databases are real. There is no Kuber
 `kubectl`, and the application reloads instead of being restarted.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import re

@@ -3,8 +3,6 @@
 No controller runs, so the tests create the pods themselves, and impersonate the StatefulSet controller.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.install import manifests

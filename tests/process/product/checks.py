@@ -1,7 +1,5 @@
 """What must hold after every step. Each check compares the product with the model, or with a rule of its own."""
 
-from __future__ import annotations
-
 import functools
 import json
 import time

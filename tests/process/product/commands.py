@@ -1,7 +1,5 @@
 """The steps that change secrets. Each runs a command, and compares its output with the model's prediction."""
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 import json

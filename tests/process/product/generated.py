@@ -3,8 +3,6 @@
 The model cannot know a new value, so it reads it back. It does know where each value must go next.
 """
 
-from __future__ import annotations
-
 import dataclasses
 
 from . import model

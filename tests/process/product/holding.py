@@ -1,7 +1,5 @@
 """The step in which pods with `hold=yes` start before, during and after a canary, while their check cannot pass."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 

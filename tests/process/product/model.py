@@ -3,8 +3,6 @@
 A state is a dict of immutable secrets. Each command is a function from a secret to the next one, or raises Refused.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """The steps that concern the whole store: backup, restore, keys, dead nodes and lost disks."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Plays steps against a new store, and shrinks a run that fails."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from contextlib import ExitStack

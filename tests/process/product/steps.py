@@ -1,7 +1,5 @@
 """Generates the steps of a run from its seed. They do not depend on the state, so any subset is a valid run."""
 
-from __future__ import annotations
-
 import random
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The product under test: real nodes, sidecars and `safe`, and what can be seen of them from outside."""
 
-from __future__ import annotations
-
 import base64
 import functools
 import json

@@ -4,8 +4,6 @@ Exit code 1 if memory, descriptors, tasks, threads or disk use rise in the secon
 lost, or if too little happened. Curves need about half an hour to level off.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import resource

@@ -1,7 +1,5 @@
 """What a soak run does again and again. Each activity checks its own outcome, and yields what to count."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import time

@@ -1,7 +1,5 @@
 """The store nodes and pods of a soak run: real processes on loopback, with short lifetimes."""
 
-from __future__ import annotations
-
 import functools
 import os
 import threading

@@ -1,7 +1,5 @@
 """Two real replicas of safe-control, with the rights and objects of the manifests in an API server in memory."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import http.client

@@ -1,7 +1,5 @@
 """Samples what the long-lived processes of a soak run use, and prints the curves."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Decides whether a soak run passed, from its samples and counts. Pure."""
 
-from __future__ import annotations
-
 import dataclasses
 import statistics
 from collections.abc import Iterator, Mapping, Sequence

@@ -9,8 +9,6 @@ version's, or the nodes' final states differ. Timing never fails the run. Exit c
 run `git fetch --unshallow`.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import signal

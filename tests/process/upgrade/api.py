@@ -3,8 +3,6 @@
 It retries after a 429, a 5xx or no response. Only the final response counts.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import secrets

@@ -1,7 +1,5 @@
 """One secret that is written in every phase of an upgrade, and what its history must say on a new node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The programs of this checkout, and those of an older revision, made from the history of this repository."""
 
-from __future__ import annotations
-
 import dataclasses
 import subprocess
 import sys

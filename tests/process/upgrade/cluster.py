@@ -1,7 +1,5 @@
 """The cluster of `safe dev`, in which each process runs the build that was chosen for it."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools

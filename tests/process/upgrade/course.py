@@ -3,8 +3,6 @@
 To test another case, add a line to Course.run with the build that a node gets and the expected result.
 """
 
-from __future__ import annotations
-
 import random
 import signal
 import time

@@ -4,8 +4,6 @@ History, windows, grants, deleted and purged secrets, batches, a sealed value, r
 its Idempotency-Key, and each read is compared with the first answer.
 """
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json

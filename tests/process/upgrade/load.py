@@ -4,8 +4,6 @@ Each secret has one writer, so its writes are ordered. Every field of a write co
 identifies it in files and responses.
 """
 
-from __future__ import annotations
-
 import base64
 import random
 import threading

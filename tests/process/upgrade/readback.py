@@ -1,7 +1,5 @@
 """Reads every acknowledged write back at the end, from each node's own copy, and compares the states on disk."""
 
-from __future__ import annotations
-
 import base64
 import signal
 import subprocess

@@ -5,8 +5,6 @@
 The API does not expose the canonical state, so this reads the data directory as a node does at startup.
 """
 
-from __future__ import annotations
-
 import hashlib
 import sys
 from pathlib import Path

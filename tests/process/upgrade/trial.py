@@ -1,7 +1,5 @@
 """Runs an operation on a store under load, and checks the outcome. tests/process/daytwo uses it too."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol

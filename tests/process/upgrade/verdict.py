@@ -3,8 +3,6 @@
 Slowness is reported but never fails a run, because the host may be the cause.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """A process that reads every pod's files every 20 ms, and its observations."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

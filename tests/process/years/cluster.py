@@ -4,8 +4,6 @@ These tests do not cover the loss of the namespace or of all machines, zonal, re
 the API server's address, or the expiry of the cluster's own certificates.
 """
 
-from __future__ import annotations
-
 import functools
 import itertools
 import json

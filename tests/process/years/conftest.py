@@ -8,8 +8,6 @@ The suite differs from a real cluster in these ways:
 - Services carry only the API server's calls of the webhook, and no liveness probe runs.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path

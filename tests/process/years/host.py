@@ -1,7 +1,5 @@
 """What the containers share: a wall clock that can be shifted, loopback addresses, disks and a registry."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

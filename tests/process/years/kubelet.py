@@ -1,7 +1,5 @@
 """Stands in for the scheduler, and for the kubelets and the network of three Kubernetes nodes."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import socketserver

@@ -1,7 +1,5 @@
 """Relays on loopback, which stand in for the network between the API server and the pods."""
 
-from __future__ import annotations
-
 import contextlib
 import email.utils
 import re

@@ -1,7 +1,5 @@
 """A control plane that can be restarted with other keys and certificates, and restored from a snapshot."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

@@ -3,8 +3,6 @@
 Paths and addresses in the variables are translated. An application's container runs nothing: the test reads its files.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import signal

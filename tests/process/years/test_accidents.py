@@ -1,7 +1,5 @@
 """Something that the store needs is deleted."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

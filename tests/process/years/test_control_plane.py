@@ -1,7 +1,5 @@
 """The control plane gets another CA, issuer or signing key, and nobody restarts a pod."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """etcd is restored from a snapshot. The store's volumes stay as they are."""
 
-from __future__ import annotations
-
 import pytest
 
 from ..integrations.programs import blocks

@@ -1,7 +1,5 @@
 """Time passes. Each store is created in the past, and its clock then moves to the present."""
 
-from __future__ import annotations
-
 import pytest
 from cryptography import x509
 

@@ -1,7 +1,5 @@
 """Serves the admin API over TLS, with a real store and keyring, for Schemathesis to call."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from typing import Any

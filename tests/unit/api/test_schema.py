@@ -4,8 +4,6 @@ Schemathesis generates the requests from the document that the node serves. Half
 existing ones, because otherwise every response would be "not found".
 """
 
-from __future__ import annotations
-
 import functools
 import json
 import os

@@ -1,7 +1,5 @@
 """The rules by which tests/e2e/applications judges an example."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter
 from typing import Any

@@ -1,7 +1,5 @@
 """The comparison finds what 0.7.0 broke. If both sides ran the same code, it would always pass."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The comparison with the last release notices a pod that no longer waits, and allows no more than its list says."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

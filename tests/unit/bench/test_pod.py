@@ -1,7 +1,5 @@
 """A simulated pod has the same timing and choice of nodes as a 0.3.0 sidecar."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar.link.schedule import Route

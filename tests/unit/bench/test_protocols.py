@@ -1,7 +1,5 @@
 """The load generator's protocols, against the node's own decoder and against an HTTP/2 library."""
 
-from __future__ import annotations
-
 import h2.config
 import h2.connection
 import h2.events

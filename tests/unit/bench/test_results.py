@@ -1,7 +1,5 @@
 """The result table of the large-cluster benchmark, and the totals over the load generator's processes."""
 
-from __future__ import annotations
-
 import pytest
 
 from ...bench.generator.fleet import State

@@ -1,7 +1,5 @@
 """Isolates each test from any store that runs on this host, and from the working directory."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Lists all commands of `safe`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import click

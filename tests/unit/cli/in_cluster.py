@@ -1,7 +1,5 @@
 """Runs `safe` with a real admin API behind an in-memory API server."""
 
-from __future__ import annotations
-
 import pytest
 
 from ...fakes.installation import installation

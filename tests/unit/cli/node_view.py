@@ -1,7 +1,5 @@
 """Kubernetes as a store node sees it, for the commands of a user without a kubeconfig."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from types import SimpleNamespace

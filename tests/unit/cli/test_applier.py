@@ -1,7 +1,5 @@
 """The applier of a secret from the command line, against a real admin API."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Commands that take a secret from pods say that its login stays valid."""
 
-from __future__ import annotations
-
 import pytest
 
 NAME = "payments/db"

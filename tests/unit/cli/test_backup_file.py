@@ -1,7 +1,5 @@
 """A backup gets its name when it is complete and replaces no file; a directory keeps the newest ones."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`safe apply` of more than one request holds: how it is split, and what is reported when a batch fails."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

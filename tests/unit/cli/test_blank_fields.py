@@ -1,7 +1,5 @@
 """A YAML key without a value never replaces a stored value, and `NAME=` in a .env file does so with a warning."""
 
-from __future__ import annotations
-
 import click
 import pytest
 

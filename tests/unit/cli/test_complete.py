@@ -1,7 +1,5 @@
 """Completion for shells: commands, names of secrets, contexts."""
 
-from __future__ import annotations
-
 import os
 
 

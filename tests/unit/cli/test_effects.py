@@ -1,7 +1,5 @@
 """What `safe` prints about a canary or rotation in progress, against a real admin API."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """How errors are printed."""
 
-from __future__ import annotations
-
 import json
 
 from raftsafe.cli.printing import print_error

@@ -1,7 +1,5 @@
 """The live view of a healthy and an unhealthy store."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import UNSET, structs

@@ -1,7 +1,5 @@
 """Every command honors each option that selects a store, or says that it does not."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Commands are imported on demand, and one that fails to import does not break the others."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tomllib

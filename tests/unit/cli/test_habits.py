@@ -1,7 +1,5 @@
 """Commands and options that kubectl users type out of habit."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Help pages group their commands and options, and leave none out."""
 
-from __future__ import annotations
-
 import re
 
 import click

@@ -1,7 +1,5 @@
 """A suggested command acts on the same store as the command that suggests it."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The commands that messages suggest work as printed."""
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import re

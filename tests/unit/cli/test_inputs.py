@@ -1,7 +1,5 @@
 """Every input of `safe`, as a process: endless and explosive ones are refused, and pipes work as files do."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

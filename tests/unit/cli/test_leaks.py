@@ -2,8 +2,6 @@
 audit file and metrics for it.
 """
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

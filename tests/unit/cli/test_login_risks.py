@@ -1,7 +1,5 @@
 """Commands, doctor, Events and the metric name the logins that a rotation will break."""
 
-from __future__ import annotations
-
 import json
 import random
 from pathlib import Path

@@ -3,8 +3,6 @@
 safe-0 is on m2, so it is the first that a command tries. The pod api-0 is on m1, and api-1 on m2.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

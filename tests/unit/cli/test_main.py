@@ -1,7 +1,5 @@
 """`safe` as a process against a real HTTPS server: its effects, output and exit codes."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A mistaken command line gets an error that says what to type instead, and that repeats no possible value."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.cli.run import run

@@ -1,7 +1,5 @@
 """Runs the commands of docs/moving.md verbatim, with fake output in the formats of Vault 2.0 and SOPS 3.13."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

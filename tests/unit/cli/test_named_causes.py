@@ -1,7 +1,5 @@
 """Messages name the cause and the next step, in correct English."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

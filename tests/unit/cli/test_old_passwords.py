@@ -1,7 +1,5 @@
 """What the commands say about a password that was replaced, against a real admin API."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """What each argument type accepts. Errors never quote the rejected value."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

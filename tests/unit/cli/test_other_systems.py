@@ -1,7 +1,5 @@
 """`safe` in a Python from which the names and paths that only Linux has are removed, as on macOS."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

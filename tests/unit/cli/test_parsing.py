@@ -1,7 +1,5 @@
 """No command echoes an argument that it does not understand."""
 
-from __future__ import annotations
-
 import contextlib
 
 import click

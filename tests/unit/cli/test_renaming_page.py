@@ -1,7 +1,5 @@
 """Runs the commands of docs/moving.md that rename a secret, verbatim."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What `safe` does and says when a value is written again."""
 
-from __future__ import annotations
-
 import pytest
 
 NAME = "payments/db"

@@ -1,7 +1,5 @@
 """The example of docs/git.md is what its commands write, and the CRD has the reference that the page points to."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

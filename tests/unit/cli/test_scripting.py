@@ -1,7 +1,5 @@
 """-o name, --no-headers, several secrets in one command, dates, and --generate without a pattern."""
 
-from __future__ import annotations
-
 import json
 import re
 

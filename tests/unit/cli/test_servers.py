@@ -1,7 +1,5 @@
 """Which servers `safe` tries, for how long, and its error when all of them fail."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import socket

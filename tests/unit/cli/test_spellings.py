@@ -1,7 +1,5 @@
 """Every option of an earlier release keeps working, and only its current spelling is shown."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`safe` at a terminal, in a pipe, and with standard files that are closed or full."""
 
-from __future__ import annotations
-
 import os
 import pty
 import resource

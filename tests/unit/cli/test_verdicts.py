@@ -1,7 +1,5 @@
 """Each outcome and each advice says what it rests on, and each wait names what it is for."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 

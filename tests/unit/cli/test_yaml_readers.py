@@ -1,7 +1,5 @@
 """Every reader of a user's YAML names the line and the cause, quotes no value, and reports what it drops."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Builds the nodes' responses about a rollout, and combines them with the pods that Kubernetes lists."""
 
-from __future__ import annotations
-
 from raftsafe.client import merge
 from raftsafe.client.rollouts import census
 from raftsafe.client.rollouts.census import Census, Consumers

@@ -1,7 +1,5 @@
 """`safe` against nodes that are older, newer or broken: what it sends, and how it reads their responses."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import re

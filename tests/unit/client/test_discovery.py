@@ -1,7 +1,5 @@
 """Finding the store through the environment or this user's `safe dev`, but never through another user's files."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """The CLI's error type."""
 
-from __future__ import annotations
-
 from raftsafe.client.attributes import with_option_names
 from raftsafe.client.errors import DONE, REFUSED, UNAVAILABLE, USAGE, ClientError, usage
 

@@ -1,7 +1,5 @@
 """Parsing responses and failed attempts. test_main.py tests the client against a real HTTPS server."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from typing import Any

@@ -1,7 +1,5 @@
 """Merging the responses of several nodes."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """Which node the client tries next, and when it stops."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """`safe` as a process with only a kubeconfig. An in-memory API server forwards it to a store over WebSockets."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import threading

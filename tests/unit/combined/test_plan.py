@@ -1,7 +1,5 @@
 """Drawing and planning the pairs of a combined run."""
 
-from __future__ import annotations
-
 import pytest
 
 from ...e2e.combined.activities import ACTIVITIES

@@ -1,7 +1,5 @@
 """Each rule for the result of a pair can fail."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.dev.chaos.history import Ack

@@ -1,7 +1,5 @@
 """safe-control hardens its process at startup, and reports each step that fails."""
 
-from __future__ import annotations
-
 import json
 import os
 import resource

@@ -1,7 +1,5 @@
 """The sample application of `safe dev --demo` with its provider, and the commands that the demo prints."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import signal

@@ -1,7 +1,5 @@
 """The fake token and access reviews of `safe dev`, and the shipped roles compared with the table of permissions."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.dev.reviews import ACCESS, AUDIENCE, TOKENS, ReviewApi, permits

@@ -1,7 +1,5 @@
 """Reads the commands of docs/databases.md."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

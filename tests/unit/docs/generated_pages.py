@@ -1,7 +1,5 @@
 """Writes the pages of the manual that are derived from the code: python -m tests.unit.docs.generated_pages"""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import re

@@ -1,7 +1,5 @@
 """The pages of the manual, and the names and links in them."""
 
-from __future__ import annotations
-
 import ast
 import configparser
 import functools

@@ -1,7 +1,5 @@
 """The applier's manifests in the manual: the guide's, and one for each database in docs/examples."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

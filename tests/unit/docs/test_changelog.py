@@ -5,8 +5,6 @@ and rollouts; Rotation and appliers; Pods; Doctor and warnings; Commands; SafeSe
 Backups and recovery; Manual and Python interface.
 """
 
-from __future__ import annotations
-
 import re
 
 from raftsafe.node.store.levels import RELEASES

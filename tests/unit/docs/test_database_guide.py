@@ -1,7 +1,5 @@
 """The size of docs/databases.md. tests/process/integrations/test_takeover.py types its commands."""
 
-from __future__ import annotations
-
 import re
 
 from .database_guide import GUIDE, code, step_3_of

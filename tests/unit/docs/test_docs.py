@@ -1,7 +1,5 @@
 """The files, functions, links and tox environments that the docs name exist. So do the files that comments name."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """No command of the manual drops the options with which a store was installed."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

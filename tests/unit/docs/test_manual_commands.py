@@ -1,7 +1,5 @@
 """Every `safe` command and option that the manual shows exists, and docs/reference/commands.md lists every command."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

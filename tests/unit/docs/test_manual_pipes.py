@@ -4,8 +4,6 @@ A program that fails prints nothing, and the shell passes that on. So a substitu
 follows with `&&`. And a pipe must end in a program that fails without input, or have `pipefail` and do no harm.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Every page and heading of the manual that the product names exists, also for the messages of released versions."""
 
-from __future__ import annotations
-
 import re
 
 from .manual import ROOT, anchors

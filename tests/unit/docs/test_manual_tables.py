@@ -1,7 +1,5 @@
 """The manual's tables list every variable, annotation, code, Event reason and check in the source."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from types import ModuleType

@@ -1,7 +1,5 @@
 """The examples of docs/using.md and docs/reference/api.md fit together when they are typed from top to bottom."""
 
-from __future__ import annotations
-
 import re
 
 import msgspec

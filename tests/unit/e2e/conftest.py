@@ -4,8 +4,6 @@ A fake kubelet runs the pods' commands as local processes. It replaces only the 
 pod.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

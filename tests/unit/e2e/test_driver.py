@@ -1,7 +1,5 @@
 """What a run does before it installs anything, and after something failed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Which volumes a run uses, for each way in which a cluster can provide them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Each control of the restricted Pod Security Standard rejects a pod that violates only that control."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

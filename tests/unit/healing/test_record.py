@@ -1,7 +1,5 @@
 """Each rule of the healing table can fail."""
 
-from __future__ import annotations
-
 from raftsafe.dev.chaos.history import Ack
 
 from ...e2e.healing.record import Record, table

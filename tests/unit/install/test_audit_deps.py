@@ -1,7 +1,5 @@
 """The vulnerability check does not pass for a package that it could not look up."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

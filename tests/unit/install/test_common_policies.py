@@ -1,7 +1,5 @@
 """The installation and the samples meet rules that are common in Kyverno, Gatekeeper and AKS's safeguards."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

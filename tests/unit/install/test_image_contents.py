@@ -1,7 +1,5 @@
 """Each image has every module that its programs can import. The images' own script prunes a copy of the sources."""
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess

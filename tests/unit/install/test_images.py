@@ -1,7 +1,5 @@
 """The lock files contain every package that the code imports, each with a hash."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re

@@ -1,7 +1,5 @@
 """The names that the code uses are those of the manifests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

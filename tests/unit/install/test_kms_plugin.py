@@ -1,7 +1,5 @@
 """`safe install --kms`, with the example of the manual."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

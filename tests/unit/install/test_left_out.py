@@ -1,7 +1,5 @@
 """What the controller and `safe` report about pods that get secrets from other namespaces."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from raftsafe.client import verdicts

@@ -1,7 +1,5 @@
 """Each installation option changes only what it should."""
 
-from __future__ import annotations
-
 import copy
 import json
 import os

@@ -1,7 +1,5 @@
 """The parts of the release script that need no registry, and the commands of a released wheel."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

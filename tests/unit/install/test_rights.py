@@ -1,7 +1,5 @@
 """The table of permissions, with roles that are bound here, bound elsewhere or not bound."""
 
-from __future__ import annotations
-
 from raftsafe.install import rights
 
 ROLE = {

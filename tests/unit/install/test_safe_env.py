@@ -1,7 +1,5 @@
 """statefulset/raftsafe/install/images/safe-env.c as a process: the command's environment, and the error for a missing command."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -2,8 +2,6 @@
 package of the same name breaks nothing.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

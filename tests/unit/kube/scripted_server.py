@@ -1,7 +1,5 @@
 """An API server that sends scripted responses."""
 
-from __future__ import annotations
-
 import socketserver
 import threading
 

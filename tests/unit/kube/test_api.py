@@ -1,7 +1,5 @@
 """The verbs against an API server in memory, over TLS."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Where our client differs from the `kubernetes` package's defaults: each test shows the package's behaviour too."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import socket

@@ -1,7 +1,5 @@
 """What tests/packaging/manifests/kubeconfig cannot show with one kubectl command, or without resolving names."""
 
-from __future__ import annotations
-
 import types
 
 import pytest

@@ -1,7 +1,5 @@
 """Merging kubeconfig files follows kubectl's rule, whatever the files contain."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Port-forwarding through the API server passes bytes unchanged, and explains its failures."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

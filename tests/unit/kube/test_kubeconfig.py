@@ -1,7 +1,5 @@
 """Selecting a kubeconfig's context and credentials, and the errors for invalid files."""
 
-from __future__ import annotations
-
 import base64
 import datetime
 import json

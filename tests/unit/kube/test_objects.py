@@ -1,7 +1,5 @@
 """The real client against the in-memory API server, for every outcome that a decision depends on."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -1,7 +1,5 @@
 """Lists of large objects, for each client of the API server."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import pytest

@@ -1,7 +1,5 @@
 """Exec plugins: their input, how long their credentials are cached, and the errors when they fail."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

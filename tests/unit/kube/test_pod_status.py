@@ -1,7 +1,5 @@
 """What is read from the status of a pod."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Refreshed tokens are written into a kubeconfig of any style, and nothing else changes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

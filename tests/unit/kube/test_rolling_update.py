@@ -1,7 +1,5 @@
 """The first step of a rolling update, and when a rollout is complete."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.model.kube import rolling_update

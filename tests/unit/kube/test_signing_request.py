@@ -1,7 +1,5 @@
 """`safe` creates a token from a client certificate, and a node identifies its owner, with the manifests' roles."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The API server's reason for a refusal is text that anybody's webhook can choose."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Required topology spread, pod affinity and pod anti-affinity, by the rules in Kubernetes' documentation."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

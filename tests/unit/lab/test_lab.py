@@ -1,7 +1,5 @@
 """The lab does not touch what it did not create, and leaves nothing behind. These tests do not start Kubernetes."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

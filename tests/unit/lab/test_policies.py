@@ -1,7 +1,5 @@
 """The lab's rules for NetworkPolicies, judged by what they do to the first packet of a connection."""
 
-from __future__ import annotations
-
 import random
 from ipaddress import ip_network
 

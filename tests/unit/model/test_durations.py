@@ -1,7 +1,5 @@
 """Durations: the forms that are accepted, the form that is stored, and the schemas that describe them."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

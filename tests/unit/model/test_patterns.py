@@ -1,7 +1,5 @@
 """The meaning of patterns, the invalid ones, and the uniform distribution of generated values."""
 
-from __future__ import annotations
-
 import base64
 import collections
 import re

@@ -1,7 +1,5 @@
 """Which rotation settings get a warning."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.model.attributes import Attributes

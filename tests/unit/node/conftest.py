@@ -1,7 +1,5 @@
 """Fixtures for the admin and delivery ports: TLS contexts, and waiting for a condition."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """A valid environment of a store node."""
 
-from __future__ import annotations
-
 GOOD = {
     "SAFE_NAME": "safe-0",
     "SAFE_PEERS": "safe-0=10.0.0.1:8300, safe-1=safe-1.safe:8300",

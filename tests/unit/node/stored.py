@@ -1,7 +1,5 @@
 """Opens the data folders of tests/vectors as a node does."""
 
-from __future__ import annotations
-
 import base64
 import enum
 import functools

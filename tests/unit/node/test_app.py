@@ -1,7 +1,5 @@
 """A node's shared certificates follow the wall clock."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

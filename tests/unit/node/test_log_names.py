@@ -1,7 +1,5 @@
 """Logger names stay the same when a module is renamed, because users search and alert on them."""
 
-from __future__ import annotations
-
 import importlib
 
 import pytest

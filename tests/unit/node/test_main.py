@@ -1,7 +1,5 @@
 """The messages and exit codes of a node that cannot start. tests/process/cluster covers successful starts."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import fcntl

@@ -5,8 +5,6 @@ frozen too, because two nodes diverge if they read a command or word a rejection
 an upgrade would lose or change data: fix the code, never the vectors.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

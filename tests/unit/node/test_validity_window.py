@@ -1,7 +1,5 @@
 """A validity window includes its start, and excludes its end."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.model.attributes import KEPT, NONE, Attributes

@@ -1,7 +1,5 @@
 """The generator of the newest level's vectors works on this checkout."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """No test has an assertion that is always true, in the forms that ruff does not report."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 

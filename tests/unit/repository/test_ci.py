@@ -1,7 +1,5 @@
 """No suite can break unnoticed: every tox environment runs in CI, or in a scheduled workflow for a stated reason."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

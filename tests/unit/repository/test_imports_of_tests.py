@@ -1,7 +1,5 @@
 """Tests share code through named helper modules, and do not import a test file or a conftest.py."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The program that runs the commands of `tox run` side by side."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Two docstrings list all code that issues a certificate, and all files that the kubelet replaces."""
 
-from __future__ import annotations
-
 import ast
 import base64
 import json

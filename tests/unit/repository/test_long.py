@@ -1,7 +1,5 @@
 """The command that runs the long suites, with real tox and Git, and suites that take no time."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """The source has no line such as `a, b = 1, 2`, which needs a second reading. A swap is one step, so it is allowed."""
 
-from __future__ import annotations
-
 import ast
 
 import pytest

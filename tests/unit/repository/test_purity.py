@@ -1,7 +1,5 @@
 """A module whose docstring says "Pure" imports no sockets, clock or randomness. A package says so for all its modules."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

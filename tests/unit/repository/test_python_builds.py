@@ -1,7 +1,5 @@
 """The code avoids what differs between the supported builds of Python."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Calls in the form of 0.4.0 work beside those of 0.5.0. `tox run -e interface` compares only with the last release."""
 
-from __future__ import annotations
-
 import inspect
 
 import pytest

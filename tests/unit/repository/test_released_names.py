@@ -1,7 +1,5 @@
 """The names that serve only released programs stand at the end of their module, and no other code uses them."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The words by which programs recognize each other's messages are those of the releases, and stand in one file."""
 
-from __future__ import annotations
-
 import ast
 import functools
 import re

@@ -1,7 +1,5 @@
 """A wait that runs out of time must fail, because most suites assert by waiting."""
 
-from __future__ import annotations
-
 import pytest
 
 from ...waiting import eventually, poll, until

@@ -1,7 +1,5 @@
 """A certificate and its key are loaded from memory, whatever their size and order."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 import subprocess

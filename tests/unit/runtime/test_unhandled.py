@@ -1,7 +1,5 @@
 """An exception that nothing handles is logged without its message, in both server programs."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

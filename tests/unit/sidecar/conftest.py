@@ -1,7 +1,5 @@
 """Fixtures that run real sidecar processes against fake store nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

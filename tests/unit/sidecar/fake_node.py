@@ -4,8 +4,6 @@ It uses the real wire protocol but none of the node's code. It has no Raft, comp
 what a test tells it to.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

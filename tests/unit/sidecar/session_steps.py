@@ -1,7 +1,5 @@
 """Drives a session one event at a time."""
 
-from __future__ import annotations
-
 from raftsafe.sidecar.actions import Send
 from raftsafe.sidecar.files.inventory import FilesUpdate, SavedState
 from raftsafe.sidecar.link.schedule import Route

@@ -1,7 +1,5 @@
 """The command: what each mode needs, prints and returns."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

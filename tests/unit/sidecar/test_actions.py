@@ -1,7 +1,5 @@
 """Actions compare by value, and their repr hides secret values."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar import actions

@@ -1,7 +1,5 @@
 """A sidecar moves from a node without a quorum to one that has it, and loses nothing."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar.actions import Close, CloseCandidate, DialCandidate, GreetCandidate, Send, SwitchToCandidate

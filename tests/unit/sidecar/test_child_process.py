@@ -1,7 +1,5 @@
 """A child process returns a result or an error, and is never left running."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """Failover of a real sidecar when its node dies and another node drops all packets."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import socket

@@ -1,7 +1,5 @@
 """Which changes leave a pod with an older version in use, so that it holds up a rotation until it is recreated."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """What a sidecar's HELLO says about canaries at startup."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar.files.inventory import SavedState

@@ -1,7 +1,5 @@
 """The decisions about a held pod, and its marker."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

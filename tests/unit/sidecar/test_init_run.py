@@ -1,7 +1,5 @@
 """The cause that an init container gives when it does not finish in time."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar import init_run

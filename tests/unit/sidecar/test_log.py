@@ -1,7 +1,5 @@
 """Each event is one log line, even if it contains text from outside."""
 
-from __future__ import annotations
-
 import sys
 
 from raftsafe.sidecar.log import counted, log

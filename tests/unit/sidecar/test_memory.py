@@ -1,7 +1,5 @@
 """The sidecar releases only memory that it can reload, and keeps protected memory protected."""
 
-from __future__ import annotations
-
 import math
 import subprocess
 import sys

@@ -4,8 +4,6 @@ folders.
 Each test creates a mount namespace, as root or in a user namespace, so the host's mounts do not change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

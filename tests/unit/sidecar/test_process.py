@@ -1,7 +1,5 @@
 """What a pod sees when a real sidecar runs against a fake node."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

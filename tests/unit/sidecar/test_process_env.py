@@ -3,8 +3,6 @@
 The tests use a real sidecar, a pod from the real injector, and an image with one static program.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 

@@ -1,7 +1,5 @@
 """When the pod of a real sidecar with `hold=yes` and `notify: restart` is Ready, by the webhook's own probe."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar.wire import messages as m

@@ -1,7 +1,5 @@
 """What a real sidecar reports about restarts, and about the versions that its application uses."""
 
-from __future__ import annotations
-
 import json
 import signal
 

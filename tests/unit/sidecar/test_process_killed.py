@@ -1,7 +1,5 @@
 """A real sidecar is killed together with its template process, as cgroup v2 does when memory runs out."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """A real sidecar, with the settings that the webhook gives a pod that asks for only the secrets that it references."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar.settings import replacement

@@ -1,7 +1,5 @@
 """A real sidecar renders files and notifies its application, against a fake node."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

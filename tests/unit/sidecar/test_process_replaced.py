@@ -1,7 +1,5 @@
 """A real sidecar maintains the directories that stand in for Kubernetes Secret volumes."""
 
-from __future__ import annotations
-
 import contextlib
 import stat
 

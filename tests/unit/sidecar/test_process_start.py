@@ -1,7 +1,5 @@
 """A real sidecar does no needless work before its first files, because the application waits for them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """The actions that the session returns for each event."""
 
-from __future__ import annotations
-
 import importlib.metadata
 
 import pytest

@@ -1,7 +1,5 @@
 """The session when files cannot be written or rendered, and what it reports of the application."""
 
-from __future__ import annotations
-
 from raftsafe.sidecar.actions import Exit, Log
 from raftsafe.sidecar.files import schedule
 from raftsafe.sidecar.files.inventory import FilesUpdate, SavedState

@@ -1,7 +1,5 @@
 """Starts a sidecar that delivers secrets as environment variables."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

@@ -1,7 +1,5 @@
 """Each rule of the soak run can fail."""
 
-from __future__ import annotations
-
 import pytest
 
 from ...process.soak.verdict import TOLERANCES, failures

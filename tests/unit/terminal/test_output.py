@@ -1,7 +1,5 @@
 """How `safe` formats its output."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

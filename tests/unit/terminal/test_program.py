@@ -1,7 +1,5 @@
 """The exit codes of `safe` and safe-control tell the truth, whatever happens as their processes end."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The bounded reader returns all of an input or an error, and reads each pipe only once."""
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import io

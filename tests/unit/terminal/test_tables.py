@@ -1,7 +1,5 @@
 """Tables fit the terminal without losing or splitting a word."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 

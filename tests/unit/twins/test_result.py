@@ -1,7 +1,5 @@
 """The suite of twins passes a row only with proof of each of its conditions."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

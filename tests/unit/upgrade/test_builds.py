@@ -1,7 +1,5 @@
 """An older release runs its own code. If it ran this checkout's, every upgrade test would pass."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

@@ -1,7 +1,5 @@
 """The upgrade test reports each failure that a user could notice, and passes a normal upgrade."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 from typing import Any

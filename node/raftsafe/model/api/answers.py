@@ -7,8 +7,6 @@ an older node means by omitting it, or UNSET if the client must know that it was
 enforced.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final, get_args
 

@@ -3,8 +3,6 @@
 The rules for defaults and enums are those of answers.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated, Final
 

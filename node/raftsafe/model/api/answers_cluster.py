@@ -3,8 +3,6 @@
 The rules for defaults and enums are those of answers.py.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal, get_args
 
 from msgspec import UNSET, UnsetType

@@ -1,7 +1,5 @@
 """Declares the response that says what Kubernetes shows of the workloads that use a secret."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from raftsafe.model.api.answers import HIDDEN, Answer, doc, one_of

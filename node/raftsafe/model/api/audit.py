@@ -85,8 +85,6 @@ dropped.
 `audit.end`: The node stopped gracefully. A killed node loses this line, and the counts that it has not logged yet.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

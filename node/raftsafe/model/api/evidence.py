@@ -5,8 +5,6 @@ has merely received the file can fail a canary, but proves nothing. A *gap* is a
 unnoticed in a pod.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import TYPE_CHECKING, Final, NamedTuple
 

@@ -6,8 +6,6 @@ warning: cert-manager and certbot renew when a third of the lifetime is left.
 It is 2 hours for a 24-hour certificate, 22 days for a 90-day one, and 30 days for a one-year one.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from raftsafe.model.api.answers import Expiry

@@ -1,7 +1,5 @@
 """Declares the query parameters of the admin API. They are validated and documented in the same way as bodies."""
 
-from __future__ import annotations
-
 from typing import Annotated, ClassVar, Final, Literal
 
 from msgspec import Meta

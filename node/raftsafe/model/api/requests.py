@@ -4,8 +4,6 @@ The node validates requests against these types (node/api/decoding.py), and the 
 including their docstrings. Defaults are omitted when a request is encoded, because an older node rejects unknown keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, ClassVar, Final, Literal
 

@@ -5,8 +5,6 @@ rule. Each only supplies the facts: node/canaries/role_facts.py and client/rollo
 Workloads are named as namespace/Kind/name.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ nothing else, so that losing the majority does not restart the remaining nodes. 
 leadership, lag and sizes are useful to an attacker.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, Generic, Literal, TypeVar
 
 from msgspec import Struct

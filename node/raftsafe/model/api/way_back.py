@@ -1,7 +1,5 @@
 """Chooses the version that a rollback restores if none is named. The store and `safe` share this rule. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftsafe.model.api.answers import History, Version

@@ -1,7 +1,5 @@
 """Names the service account of safe-control, which runs in the store's namespace."""
 
-from __future__ import annotations
-
 from typing import Final
 
 ACCOUNT: Final = "safe-control"

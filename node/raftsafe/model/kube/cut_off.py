@@ -3,8 +3,6 @@
 Only Kubernetes knows such a pod, so the cause comes from its status and from its service account.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

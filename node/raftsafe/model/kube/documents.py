@@ -1,7 +1,5 @@
 """The types of a Kubernetes object, or of a part of one, as parsed from JSON or YAML."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ A pod either names the fields that it reads, or gets all of them. Where it names
 others from the plain files that it may also have.
 """
 
-from __future__ import annotations
-
 import bisect
 import functools
 import re

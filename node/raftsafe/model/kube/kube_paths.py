@@ -7,8 +7,6 @@ request then asks for something that cannot exist, so callers get the true answe
 Paths: https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-uris
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Matches labels with the selectors of Kubernetes. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too

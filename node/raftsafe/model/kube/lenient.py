@@ -1,7 +1,5 @@
 """Converts a Kubernetes object to a struct, of which one odd field costs only that field. Pure."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ turns out too large is abandoned, and requested again with fewer objects. Its ob
 a decoded object can take thirty times the memory of its JSON.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ A decoded pod is as large as its team makes it, so keep only a summary of it, wi
 changes pods, and so works on the whole objects.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Annotated, Any, Final

@@ -4,8 +4,6 @@
 exits after writing the files, and "run" if it keeps them updated.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Reads the update strategy and the rollout status of a Deployment, StatefulSet or DaemonSet. Pure."""
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Only the webhook turns it into a check (control/injector/verify.py). Others read it in the templates of workloads.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final

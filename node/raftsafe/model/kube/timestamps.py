@@ -1,7 +1,5 @@
 """Parses the timestamps of Kubernetes. Pure."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 

@@ -1,7 +1,5 @@
 """Limits what is kept of each object in a list, since a team decides what its objects weigh. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Mapping
 from typing import Final

@@ -4,8 +4,6 @@ The workload is derived from the pod alone. A pod can name any owner, so code th
 ReplicaSet between them.
 """
 
-from __future__ import annotations
-
 import functools
 import operator
 import re

@@ -1,7 +1,5 @@
 """Decides which pods are replaced when their workload is restarted."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

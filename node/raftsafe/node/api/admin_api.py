@@ -4,8 +4,6 @@ The *local copy* is this node's replica of the store. Values are encrypted befor
 only the rules of its level, so this module makes the checks that older levels lack.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Awaitable, Callable

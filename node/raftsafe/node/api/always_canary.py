@@ -4,8 +4,6 @@ Nothing after that can tell the difference, so the attribute adds no stage to a 
 node/store/rules.py. node/store/canary_requirement.py has the store's part.
 """
 
-from __future__ import annotations
-
 from typing import TypeVar
 
 from msgspec.structs import replace

@@ -7,8 +7,6 @@ A *declaration* is the desired state of one secret. Its values are plaintext, se
 pattern. *Findings* are problems with the certificates and keys in the values.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import hmac

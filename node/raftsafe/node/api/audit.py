@@ -4,8 +4,6 @@ A line contains neither the query nor the body, and a name only if it is well-fo
 secret value in the wrong place.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import Any, Final

@@ -11,8 +11,6 @@ allowed can neither propose a command through `AdminApi` nor get its handler's r
 A `Need` is a permission as a route declares it. A `Right` is that permission for a specific namespace and name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 from collections.abc import Awaitable, Callable, Sequence

@@ -11,8 +11,6 @@ The history reports these kinds of author:
 A restored version keeps the author and the time that it had in the backup, with `restored: true`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

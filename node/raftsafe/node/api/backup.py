@@ -3,8 +3,6 @@
 These requests have no overall deadline. They fail only if the transfer stalls.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Iterator

@@ -4,8 +4,6 @@ A node sends about 50 reviews a second (node/tokens/checks.py), and a batch can 
 reviewed in all namespaces first, then in each namespace, and only then for each secret.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 

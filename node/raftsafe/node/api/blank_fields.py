@@ -3,8 +3,6 @@
 The node makes this check (model/blank.py), because a user who may write a secret often may not read it.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 

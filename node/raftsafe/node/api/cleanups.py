@@ -4,8 +4,6 @@ A *cleanup* is the overlap after a write, a rollback or an undo. The result cann
 replicated and must be the same in all releases.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftsafe.node.store import commands

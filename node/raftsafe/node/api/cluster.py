@@ -7,8 +7,6 @@ and handshakes are limited for each address. So a busy client that shares the ku
 or NAT, can block them.
 """
 
-from __future__ import annotations
-
 import base64
 import functools
 from importlib.metadata import PackageNotFoundError, version

@@ -1,7 +1,5 @@
 """Connects the certificate checks (node/certificates) to the commands and responses of put, patch and apply."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import TypeVar
 

@@ -4,8 +4,6 @@ The middleware creates the context, the handlers add to it, and the audit log re
 a secret value or the token.
 """
 
-from __future__ import annotations
-
 import contextvars
 import dataclasses
 from collections.abc import Callable, Mapping

@@ -9,8 +9,6 @@ A *shape* is a `_DeclaredType`. Its *notes* are the type's limits, such as "ge" 
 too many entries, "within" for the prefix of errors in a nested object, and "hint".
 """
 
-from __future__ import annotations
-
 import binascii
 import functools
 import json

@@ -4,8 +4,6 @@ A handler takes the `AdminApi` and a `Call`, and returns its route's response ty
 only for a stream or for text.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -5,8 +5,6 @@ A different request with the same key is at worst applied as a separate change, 
 rejects it with 422 (draft-ietf-httpapi-idempotency-key-header).
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections import OrderedDict

@@ -4,8 +4,6 @@ The protocols describe classes in raftsafe.node.delivery, raftsafe.node.keys and
 layer may not import.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence

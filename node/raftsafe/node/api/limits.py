@@ -15,8 +15,6 @@ characters. model/api/routes.py has each route's base cost. A list costs a tenth
 costs more.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Final

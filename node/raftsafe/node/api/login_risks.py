@@ -1,7 +1,5 @@
 """Adds the logins that a rotation will break to the metadata of secrets, as far as the caller may know them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ A *password* is a field that the store generates, or any field of a secret that 
 (node/store/overlap.py). The results name only fields and versions. A version that cannot be decrypted proves nothing.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable
 

@@ -7,8 +7,6 @@ docs/internals/metrics.md lists all metrics, and is generated from their descrip
 says how to read those that an operator graphs.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterable

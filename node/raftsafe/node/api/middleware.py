@@ -5,8 +5,6 @@ The message of an unexpected exception is never logged or returned, because it m
 An *open* route needs no token, and a *probe* is a route for the kubelet's health checks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import logging

@@ -5,8 +5,6 @@ Anyone who can change a pattern could use the result to guess a value piece by p
 values, this is only for callers who may read them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

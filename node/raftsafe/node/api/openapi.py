@@ -1,7 +1,5 @@
 """Builds the OpenAPI 3.1 document from the route table and the types in model."""
 
-from __future__ import annotations
-
 import re
 from http import HTTPStatus
 from typing import Any, Final

@@ -15,8 +15,6 @@ loaded and none of its own recent changes paces the others. A queue is in *debt*
 share has paid for so far.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Checks the patterns of a command against the store's level, before the command is proposed."""
 
-from __future__ import annotations
-
 from raftsafe.model import pattern_level
 from raftsafe.node.store import commands
 from raftsafe.node.store.store import Store

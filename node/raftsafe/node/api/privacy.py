@@ -10,8 +10,6 @@ A hidden pod has the namespace `(other)`. Real names need the permission to list
 The same applies to a service account of another namespace that the history shows as an author.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 from collections.abc import Collection, Iterable, Sequence

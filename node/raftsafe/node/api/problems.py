@@ -7,8 +7,6 @@ needs a higher storage level, `too_many_reviews` that an apply should be split, 
 may still take effect.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping

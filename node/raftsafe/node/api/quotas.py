@@ -1,7 +1,5 @@
 """Handles the routes that show each namespace's usage and set its quota."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import UNSET

@@ -8,8 +8,6 @@ A voter is *emptied* if its pod came back with a new disk, and *gone* if it is e
 is lost.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection
 from typing import Final

@@ -6,8 +6,6 @@ The store cannot compare encrypted values, so the node that proposes a write doe
 The *way back* is the last different value before the settled version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from msgspec.structs import replace

@@ -12,8 +12,6 @@ commits and audits them.
 In this module, `saved` is a secret in the backup, and `existing` is the secret of that name in the store.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Iterable, Sequence
 from typing import Final, TypeVar

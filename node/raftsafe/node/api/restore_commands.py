@@ -4,8 +4,6 @@
 was created again, usually from Git, in a store that replaces a lost one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import Callable, Mapping, Sequence

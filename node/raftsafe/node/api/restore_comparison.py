@@ -4,8 +4,6 @@
 was created again, usually from Git, in a store that replaces a lost one.
 """
 
-from __future__ import annotations
-
 from raftsafe.model.api.answers_changes import describe_brought_back
 from raftsafe.model.errors import Rejected
 from raftsafe.model.levels import Level

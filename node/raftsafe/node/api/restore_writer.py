@@ -1,7 +1,5 @@
 """Commits the commands of a restore, and writes an audit line for each secret. A dry run only rehearses them."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import functools

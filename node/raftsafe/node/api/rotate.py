@@ -4,8 +4,6 @@ once.
 With *overlap*, a rotation has several *steps*, so that pods accept both the old and the new value for a time.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from raftsafe.model.api.answers_changes import Written

@@ -1,7 +1,5 @@
 """Handles the routes that read the metadata of one secret, its history, or a list. This module sees no value."""
 
-from __future__ import annotations
-
 import functools
 import heapq
 from collections.abc import Iterable, Sequence

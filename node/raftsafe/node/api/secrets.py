@@ -9,8 +9,6 @@ can also be undeleted, purged or lose grants, and any other change gets 410. A p
 which a patch and an apply accept.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterable
 from typing import Final, NamedTuple

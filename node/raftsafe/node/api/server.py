@@ -6,8 +6,6 @@ parse, so its log is reduced to the type of the error.
 aiohttp still echoes malformed HTTP and unknown methods to their sender.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl

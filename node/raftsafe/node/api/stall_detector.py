@@ -5,8 +5,6 @@ would overwrite newer data, such as a new password with the old one. Delays in t
 deadline sent by the client could cover those.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftsafe.node.base.clock import Clock

@@ -5,8 +5,6 @@ exposes nothing more, and its use is audited. It must be in a directory that no 
 caller's identity comes only from the kernel.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import socket

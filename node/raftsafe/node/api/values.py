@@ -4,8 +4,6 @@ A patch never returns a value. It loses no concurrent update, because it applies
 from. docs/internals/auditing.md lists every place that holds plaintext; add any new one to that list.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import hashlib

@@ -3,8 +3,6 @@
 Each function returns only field names, version numbers or a truth value. Its caller decides who may learn the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from raftsafe.model import patterns

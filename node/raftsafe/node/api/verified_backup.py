@@ -5,8 +5,6 @@ The record is a secret, so that every node has it, even an older release.
 A node writes the record after it has decrypted the whole backup itself. It does not take a backup job's word for it.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ compared only for a caller who may read them. Other callers learn only what foll
 from which fields a patch has named, and from the versions that the history already reports as repeated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Each namespace has a *window* of slots. Beyond one full batch of the log, more c
 only lengthen each iteration of the event loop, and the queue in front of another namespace's change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections import deque

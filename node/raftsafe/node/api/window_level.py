@@ -3,8 +3,6 @@
 The store's result cannot say so, because it is replicated and must stay as 0.4.0 has it.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftsafe.model.levels import Level

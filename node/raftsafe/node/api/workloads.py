@@ -3,8 +3,6 @@
 Each node reports only its own sidecars. Long lists are built in slices, so that no write waits for ten thousand pods.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from typing import Final

@@ -8,8 +8,6 @@ A node that falls more than 20,000 entries behind does not write the line with `
 each change and its author.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import hashlib

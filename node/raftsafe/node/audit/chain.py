@@ -10,8 +10,6 @@ Nothing proves that the end of the log was not cut off. A graceful stop ends the
 metric raftsafe_audit_lines_total reports its length independently.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import hmac

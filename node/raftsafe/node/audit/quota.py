@@ -5,8 +5,6 @@ did. No refusal is forgotten: those without a line are counted by kind (event an
 of each kind always gets a line, so many of one kind cannot hide another.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter
 from collections.abc import Iterator

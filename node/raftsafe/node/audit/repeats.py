@@ -9,8 +9,6 @@ In `delivery.repeated`, `streams` is the number of connections in a period of `s
 deliveries without a line.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import OrderedDict
 from collections.abc import Hashable, Iterator

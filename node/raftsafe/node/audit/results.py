@@ -1,7 +1,5 @@
 """Reads from the result of an applied command what its audit lines say about each secret."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 

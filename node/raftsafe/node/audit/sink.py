@@ -12,8 +12,6 @@ Each line is linked to the previous one by a hash before it is written. This "ch
 A node stays ready while its output is blocked, because all nodes usually share one collector.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import errno

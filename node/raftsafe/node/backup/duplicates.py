@@ -1,7 +1,5 @@
 """Finds the secrets that two stores would both change, if a backup is restored while its store still runs. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftsafe.model.api.answers_cluster import SharedSecrets

@@ -10,8 +10,6 @@ secret that the store lacks, as they do if the new store has another name (SAFE_
 without `raftsafe.io/secrets` that starts during a restore may get some secrets a few seconds later.
 """
 
-from __future__ import annotations
-
 import dataclasses
 
 from msgspec.structs import replace

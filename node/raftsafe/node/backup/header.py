@@ -10,8 +10,6 @@ is 32 random bytes. `key_for_recovery` maps each recovery key's ID to that key, 
 `raftsafe backup 1`.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import dataclasses

@@ -10,8 +10,6 @@ the last piece, as 12 big-endian bytes. The plaintext is a snapshot (node/store/
 with a 4-byte big-endian length. The snapshot's data keys are wrapped by the backup's key.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

@@ -12,8 +12,6 @@ confirmed a secret in a standby, the database still has the other store's values
 waiting.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple

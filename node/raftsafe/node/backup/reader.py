@@ -5,8 +5,6 @@ piece is authentic, every record is complete, and every value decrypts. A node u
 `safe-node verify-backup` with a key that it is given.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 node/store/rotation.py describes the steps of a rotation.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftsafe.model.attributes import Attributes

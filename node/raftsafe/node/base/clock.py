@@ -3,8 +3,6 @@
 A clock is always passed in, never imported as a global, so that the simulator can replay it.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import time

@@ -7,8 +7,6 @@ time, in milliseconds. A jump of the host's clock is therefore detected by the f
 TLS always uses the host's clock, so a node that is more than 16 hours off may be unable to connect to the others.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable, Collection
 from typing import Final

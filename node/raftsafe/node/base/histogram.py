@@ -1,7 +1,5 @@
 """Counts durations in fixed buckets, for Prometheus histograms."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Encodes JSON for API responses and audit lines."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec

@@ -4,8 +4,6 @@ Every TLS connection allocates a buffer of 256 KiB, and touches little of it. As
 passes through the same pages, until the whole heap is resident. By itself, glibc returns only the end of the heap.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import time

@@ -1,7 +1,5 @@
 """Lets periodic tasks share their wake-ups, which are the main cost of an idle node."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

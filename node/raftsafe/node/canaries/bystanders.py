@@ -5,8 +5,6 @@ fail with it, because it may be the only pod that does. But other pods go first,
 once the version has been tried. A bystander that is cut off is never waited for (cut_off.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

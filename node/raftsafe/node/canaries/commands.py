@@ -1,7 +1,5 @@
 """Turns a step of a canary into a command for the Raft log, an audit event and a log line."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 from typing import Any

@@ -3,8 +3,6 @@
 The result is only shown. It decides nothing, and leaves out the secret's applier, which takes no part in a canary.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import math

@@ -8,8 +8,6 @@ Beside its report, each node announces the digests of its connected pods. A node
 counts as cut off while one is a member.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence, Set
 from typing import Final, TypeVar

@@ -1,7 +1,5 @@
 """Reports the health of this node's pods for each canary. On the leader, also advances or undoes each canary."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Decides which of the failures that sidecars report count against the version on trial. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from raftsafe.node.canaries.health import Listing, PodHealth

@@ -18,8 +18,6 @@ No time limit runs while the evicted pod terminates, or while the first pod is P
 already terminating, the canary waits up to five minutes to use its replacement.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from typing import Final

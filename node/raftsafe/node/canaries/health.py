@@ -8,8 +8,6 @@ A pod either reads its files while it runs, or reads the secret only at startup.
 before it got the version. `verify` is an optional check of the application that the sidecar runs.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set

@@ -3,8 +3,6 @@
 A report's fields are released and cannot grow, so each node announces a Holds beside it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Iterable
 

@@ -14,8 +14,6 @@ model/api/roles.py chooses among several workloads that hold. One that is paused
 so that a revoked key which has made its pods fail can still be replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 Pods that read the secret only at startup can try a version only if safe-control restarts their workload.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import math

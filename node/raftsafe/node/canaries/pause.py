@@ -9,8 +9,6 @@ other workload can try the version, if it holds, or if it is a Deployment with a
 has a readiness probe. A failed `--check` undoes only the checked secret, even if the pod has another paused one.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence, Set
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A StatefulSet, or a Deployment with the strategy Recreate, stops its old pod fir
 delay the new one for minutes, so a list without its pods does not show that a workload is gone.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import Mapping, Sequence

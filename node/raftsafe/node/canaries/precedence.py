@@ -6,8 +6,6 @@ each other. Those without a pause come first, because they must not wait for a u
 first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from raftsafe.node.canaries.bystanders import is_bystander

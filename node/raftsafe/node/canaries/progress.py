@@ -19,8 +19,6 @@ those below the canary's `bound` are admitted. The third admits all. A departure
 out, and a canary is vacant while it has no admitted pod. No wave admits a pinned pod.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

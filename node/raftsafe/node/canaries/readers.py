@@ -5,8 +5,6 @@ the field first, and the outcome is `untried` either way. A Job, or a pod withou
 only after the canary.
 """
 
-from __future__ import annotations
-
 from raftsafe.model.field_changes import UNREAD, FieldChanges, Reading, unread_field
 from raftsafe.node.canaries.health import Listing
 from raftsafe.node.canaries.updates import is_pending

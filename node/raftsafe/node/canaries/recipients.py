@@ -3,8 +3,6 @@
 The applier takes no part in the canary.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Asks the API server whether one pod of a workload can be evicted, so that its replacement tries a version first."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, replace

@@ -9,8 +9,6 @@ In a Standing, `well` is the application's health (None if unknown), and `counts
 pod.
 """
 
-from __future__ import annotations
-
 import enum
 import itertools
 import math

@@ -1,7 +1,5 @@
 """Supplies the facts from which model/api/roles.py decides the role of a workload that is restarted. Pure."""
 
-from __future__ import annotations
-
 from raftsafe.model.api.evidence import NoFirstPod
 from raftsafe.model.api.roles import Check, WorkloadFacts
 from raftsafe.node.canaries.first_pods import WorkloadView

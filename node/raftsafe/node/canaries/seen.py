@@ -1,7 +1,5 @@
 """The inputs of one decision about a canary. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass
 from functools import cached_property

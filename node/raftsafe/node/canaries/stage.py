@@ -1,7 +1,5 @@
 """Names the stages of a canary, in their order. trial.py decides which one it is in. Pure."""
 
-from __future__ import annotations
-
 import enum
 
 

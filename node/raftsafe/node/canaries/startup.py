@@ -22,8 +22,6 @@ only `.next` or `.previous`. A workload is skipped if it is paused, scaled to ze
 gets no running pod. safe-control restarts it after the canary.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Set
 from dataclasses import dataclass, replace
 from typing import Any, Final

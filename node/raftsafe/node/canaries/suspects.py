@@ -1,7 +1,5 @@
 """Finds what else may have caused the failure of a pod, so that an undo does not blame the version alone. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Set
 from typing import Final
 

@@ -10,8 +10,6 @@ for it nor waits for it. A running pod without a connection delays the canary (c
 not name the secret cannot (bystanders.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import replace
 from typing import Final

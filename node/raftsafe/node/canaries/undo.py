@@ -1,7 +1,5 @@
 """The decision to undo a version, with the pod that has caused it. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from raftsafe.node.canaries.report import CanaryReport

@@ -8,8 +8,6 @@ A pod that is restarted for the version, and that lost its readiness only after 
 few seconds of trouble would take the one workload that can notice a wrong value out of the canary.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence, Set
 from typing import Final

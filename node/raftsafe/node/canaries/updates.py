@@ -3,8 +3,6 @@
 A new pod has started with the version. An old pod has not, and a restart of its workload would replace it.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping, Sequence
 from typing import Final

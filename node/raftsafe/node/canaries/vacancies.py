@@ -4,8 +4,6 @@ Workloads are named as namespace/Kind/name. Those in `excused` were unhealthy be
 A method that returns first pods returns all that the canary is to store, whether or not any has changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Set
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Says which workloads a canary waits for, and why. The result is only shown. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Set
 from typing import Final
 

@@ -3,8 +3,6 @@
 A pod can name any owner. The result may therefore exclude a service account from a canary, but never selects a pod.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import Iterable, Mapping, Sequence

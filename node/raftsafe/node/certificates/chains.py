@@ -4,8 +4,6 @@ A *path* leads from a certificate to a root, or to the last issuer that the secr
 path. Issuers are found by name and key identifier; signatures are not verified.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

@@ -23,8 +23,6 @@ The checks read PEM and DER. A response's `warnings` have these codes:
     json_invalid               a field that held JSON no longer does
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final

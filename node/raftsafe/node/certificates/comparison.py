@@ -4,8 +4,6 @@ A certificate and a key that matched are known to be a pair, whatever their fiel
 them is judged without a guess.
 """
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Iterator, Mapping, Set

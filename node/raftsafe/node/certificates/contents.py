@@ -1,7 +1,5 @@
 """Decodes the certificates and private keys in a secret's fields into their public facts."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import enum

@@ -12,8 +12,6 @@ model/api/expiry.py decides when an end is near. The lifetime of a window begins
 the current version was written.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Final

@@ -15,8 +15,6 @@ A patch that joins a canary and makes a field unusable undoes the whole canary. 
 secret counts as deleted until the next write.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 A *part* is a field, or one string in a JSON document. A *leaf* is a certificate that is presented, not one to trust.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Decides from the lengths that a format declares whether the content of a PEM block is incomplete."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

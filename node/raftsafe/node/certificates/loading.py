@@ -1,7 +1,5 @@
 """Decides whether an application can load a certificate and its key from the bytes that it gets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -12,8 +12,6 @@ another format. Its *scope* is the secret or the JSON object that it is in. A *s
 in the secret.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple

@@ -7,8 +7,6 @@ A *marker* is a BEGIN or END line. In a match of _MARKER, group 1 is "BEGIN" or 
 as "CERTIFICATE".
 """
 
-from __future__ import annotations
-
 import binascii
 import dataclasses
 import itertools

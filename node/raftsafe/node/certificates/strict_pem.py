@@ -4,8 +4,6 @@
 what an application will load. tests/unit/node/certificates/test_openssl.py compares this module with OpenSSL.
 """
 
-from __future__ import annotations
-
 import binascii
 import codecs
 import re

@@ -4,8 +4,6 @@ From level APPLICATIONS the write itself undoes a defective canary (node/store/d
 canaries that began below that level, or through a node of an older release, and those whose validity window was moved.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hmac
 from collections.abc import Iterable

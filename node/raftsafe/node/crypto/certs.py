@@ -16,8 +16,6 @@ machine was suspended. A renewed CA gets a new ID in `safe keys status`, and kee
   `node/crypto/certs.py:serving_certificate`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 import ipaddress

@@ -3,8 +3,6 @@
 An import contract in pyproject.toml lists the modules that may use it, and docs/internals/auditing.md says why.
 """
 
-from __future__ import annotations
-
 from raftsafe.node.crypto.keyring import Keyring
 
 

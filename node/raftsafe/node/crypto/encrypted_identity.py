@@ -5,8 +5,6 @@ If the key were derived from the identity or reused, a copy of an old identity c
 rotating keys would protect nothing.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """The operation that encrypts secret values, for callers that write them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

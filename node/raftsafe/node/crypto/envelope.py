@@ -4,8 +4,6 @@ Because no two files share a key, the record number can be the nonce. A record t
 therefore fails to decrypt at its new position.
 """
 
-from __future__ import annotations
-
 import os
 
 from raftsafe.node.crypto.primitives import KEY_BYTES, NONCE_BYTES, Aead

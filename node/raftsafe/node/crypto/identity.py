@@ -6,8 +6,6 @@ keeps the old and the new key side by side (rings.py).
 `Rings` is an identity in memory. After the first rotation, keys.json (`rings.FILE`) holds all its keys.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

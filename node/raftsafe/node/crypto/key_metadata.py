@@ -3,8 +3,6 @@
 A *retired* data key has been erased, and only an ID that was derived from it remains.
 """
 
-from __future__ import annotations
-
 from raftsafe.node.crypto.keyring import Keyring, is_retired
 from raftsafe.node.crypto.rootkey import wrapped_by
 

@@ -1,7 +1,5 @@
 """The operations that copy data keys into a backup, and from a backup into the store."""
 
-from __future__ import annotations
-
 from raftsafe.node.crypto.keyring import Keyring
 from raftsafe.node.crypto.rootkey import RootKey
 

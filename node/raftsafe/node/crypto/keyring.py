@@ -13,8 +13,6 @@ share a key and a nonce only if 224 random bits match, so the number of writes n
 Older storage levels have neither creation times nor retired keys.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final

@@ -3,8 +3,6 @@
 The algorithms are not configurable. To *seal* is to encrypt and authenticate, and to *open* is to verify and decrypt.
 """
 
-from __future__ import annotations
-
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256

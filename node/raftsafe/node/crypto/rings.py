@@ -13,8 +13,6 @@ Git, and the two certificate authorities (CAs). To *retire* an older key is to d
 stored in plaintext before a key management service (KMS) was turned on.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import dataclasses

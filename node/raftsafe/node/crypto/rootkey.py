@@ -4,8 +4,6 @@ It encrypts no data itself, so rotating it only rewraps small keys. It never app
 derived from it with a one-way function.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection
 from pathlib import Path

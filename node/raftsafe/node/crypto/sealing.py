@@ -7,8 +7,6 @@ A sealed value is `safe1.` followed by the base64 of the key's ID (4 bytes), the
 ciphertext. cli/commands/seal.py is the sender, and tests/vectors/sealed.json fixes the format for both.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from pathlib import Path

@@ -8,8 +8,6 @@ A sidecar that moves is without a stream for up to 0.1 s and one handshake. If i
 s, or 6 s in a large store.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple

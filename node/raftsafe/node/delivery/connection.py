@@ -8,8 +8,6 @@ A stream begins with the sidecar's HELLO, which the node answers with WELCOME or
 subscriber of the hub.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

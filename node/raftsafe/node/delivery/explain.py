@@ -1,7 +1,5 @@
 """Explains in words why a workload gets a secret or does not. policy.py makes the decision. Pure."""
 
-from __future__ import annotations
-
 import heapq
 from datetime import UTC, datetime
 from typing import Final

@@ -8,8 +8,6 @@ all pods.
 A new pod also waits while the leader may be about to admit it to a canary.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable

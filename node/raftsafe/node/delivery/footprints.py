@@ -1,7 +1,5 @@
 """Computes the space that secrets take in a pod's volume. Pure."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import Final, NamedTuple

@@ -9,8 +9,6 @@ Each store has an ID. If a store is lost and a new one is installed, running pod
 whose log index and versions mean nothing in the new one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

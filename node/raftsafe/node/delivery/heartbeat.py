@@ -9,8 +9,6 @@ In a large store, a stream is *slow*: it gets a PING only every few heartbeats. 
 A tick lets the hub do the work that depends on time. The roster has the connections in BUCKETS buckets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import logging

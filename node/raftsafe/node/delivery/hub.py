@@ -10,8 +10,6 @@ turn, a pass of SubscriberSync decides what the subscriber is sent.
 A namespace is flooding while its secrets change hundreds of times a second.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

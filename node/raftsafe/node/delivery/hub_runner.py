@@ -3,8 +3,6 @@
 The hub works in short slices, between which the loop serves other tasks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

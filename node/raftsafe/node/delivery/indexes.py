@@ -4,8 +4,6 @@ With 100 000 secrets and 10 000 sidecars, neither a new sidecar, a change nor th
 indexes only find what may be affected. They decide nothing, because they may lag behind the store.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Hashable, Iterable, Iterator
 from typing import Final, Generic, TypeVar

@@ -7,8 +7,6 @@ A pod that connected in a lost member's last second may be unknown to the others
 misses it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Mapping

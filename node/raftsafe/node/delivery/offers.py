@@ -7,8 +7,6 @@ The version that is `due` is the one meant for a pod. It is older than the newes
 while the applier has not confirmed the newest. A slot is one place within the limit on a pod's number of secrets.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from dataclasses import dataclass, field

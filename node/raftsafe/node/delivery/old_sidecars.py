@@ -5,8 +5,6 @@ withdrawn value stays. So the node reads its receipts, and after such a failure 
 version again once the removal is written. A pod whose write succeeds is never without its files.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftsafe.node.delivery.subscriber import Subscriber, Withdrawal

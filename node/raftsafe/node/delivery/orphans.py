@@ -4,8 +4,6 @@ Each member announces the names of its pods. When it is lost, the others can the
 reconnected elsewhere. They cannot know about a pod that connected after its last announcement.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final

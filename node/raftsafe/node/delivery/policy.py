@@ -20,8 +20,6 @@ whole secret if it cannot keep the other fields alone, or if its version is no l
 A workload without a grant learns only whether the secret exists.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Collection, Container, Iterable, Sequence
 from dataclasses import dataclass

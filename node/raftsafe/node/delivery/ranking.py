@@ -4,8 +4,6 @@ If the foreign secrets do not all fit, their namespaces get equal parts, and wit
 first. The result depends on the store's state and the pod's volume, not on the order of events or on the node.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 from collections.abc import Iterable, Iterator, Mapping

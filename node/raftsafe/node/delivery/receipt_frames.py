@@ -4,8 +4,6 @@ The replicas of a workload answer a change with the same bytes, except for their
 Decoding and validating a receipt costs more than deciding and auditing the delivery that it confirms.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from typing import Final

@@ -6,8 +6,6 @@ A granted secret is "left out" if the pod's volume has no room for it, or if a r
 contain it.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 A refusal is the last message of a stream, and is sent once. trail.py audits what is allowed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

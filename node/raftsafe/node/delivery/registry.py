@@ -1,7 +1,5 @@
 """Lists this node's subscribers, finds those that a secret concerns, and keeps departed ones' receipts. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from raftsafe.node.delivery import policy

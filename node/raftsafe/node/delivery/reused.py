@@ -9,8 +9,6 @@ A sidecar before 0.11.0 reports no times. It is sent the doubtful versions again
 same content.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -11,8 +11,6 @@ that has no space for it. `record.trying` is the running canary, which admits po
 A failure to render leaves a pod incomplete. A failure to notify does not, because the files are in place.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator

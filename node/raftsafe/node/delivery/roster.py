@@ -5,8 +5,6 @@ A connection is "greeting" from its TLS handshake until its HELLO is answered, a
 A node accepts 20,000 connections. A store must leave room for those of a failed node.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from typing import Final
 

@@ -5,8 +5,6 @@ arrived or it is damaged, affects only that secret. Nothing is raised, and the e
 may quote the data.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Final, NamedTuple
 

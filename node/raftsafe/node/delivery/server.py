@@ -8,8 +8,6 @@ reconnect. A SYNC makes it write its files, and it answers with a receipt of the
 lists all connections.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

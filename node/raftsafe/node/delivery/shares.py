@@ -13,8 +13,6 @@ to the size of its volume or 64 MiB. A rendered file omits the foreign secrets t
 foreign secret restarts a workload only after the back-off, and its arrival or removal restarts nothing.
 """
 
-from __future__ import annotations
-
 import bisect
 import itertools
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 10 000 subscribers are in memory at once, so they have slots, and what most of them never need is None.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace

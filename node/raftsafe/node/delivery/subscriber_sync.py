@@ -13,8 +13,6 @@ files at once, or if much foreign data would delay its own secrets.
 The hub schedules the passes and limits the work in each slice. Costs are in its units of work.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftsafe.node.delivery import policy

@@ -8,8 +8,6 @@ A client that opens many streams in a short window is "looping". Its repeated li
 that it cannot flood the log.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple

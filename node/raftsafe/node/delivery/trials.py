@@ -4,8 +4,6 @@ The sidecar holds a pod that starts with such a version, and releases it when th
 version that was undone or superseded stays listed for as long as the pod has it.
 """
 
-from __future__ import annotations
-
 from raftsafe.model.levels import Level
 from raftsafe.node.delivery import policy
 from raftsafe.node.delivery.subscriber import Subscriber

@@ -4,8 +4,6 @@ A sidecar states the size of its volume in HELLO. Those of 0.1.0 and 0.2.0 do no
 files. So after a receipt with `no_space`, the node assumes a smaller volume, until the files fit.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Collection, Mapping
 from typing import Final

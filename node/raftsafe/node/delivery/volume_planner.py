@@ -5,8 +5,6 @@ The foreign secrets in the pod's share are "admitted". Planning only withholds s
 A full pass sends a "full set". The hub limits the effort of the passes in each iteration of the event loop.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, NamedTuple

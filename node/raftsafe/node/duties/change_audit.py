@@ -4,8 +4,6 @@ They cover the store as a whole (its level, data keys and members), and the comm
 earlier one, which may have crashed before it could audit them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import Any

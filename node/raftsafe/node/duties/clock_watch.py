@@ -4,8 +4,6 @@ The *correction* is what the node adds to its host's clock when the other clocks
 API server is *disputed* if its clock disagrees with the host's.
 """
 
-from __future__ import annotations
-
 import contextlib
 import email.utils
 import logging

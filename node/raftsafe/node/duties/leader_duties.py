@@ -2,8 +2,6 @@
 members can read it, and the default quota from the nodes' settings.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import Callable, Mapping

@@ -6,8 +6,6 @@ the node would exit slightly later, after starting a new log segment at every at
 The file has one line: the level, and the first release that can read it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path

@@ -5,8 +5,6 @@ scaling from an update (statefulset/base/control/webhook.yaml). A store that is 
 any member deletes all its pods. Every other deletion, including scaling from five to three, waits for safe-control.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

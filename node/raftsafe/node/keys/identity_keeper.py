@@ -11,8 +11,6 @@ write of a higher *revision*, which the other nodes load. So a crash leaves eith
 With a KMS, the Secret holds the identity encrypted, with a plaintext label that names its store and revision.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

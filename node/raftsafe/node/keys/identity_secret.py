@@ -6,8 +6,6 @@ With a KMS, a saved copy of the Secret is encrypted with the KMS key of its time
 into `raftsafe-identity` while that key is still enabled.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import json

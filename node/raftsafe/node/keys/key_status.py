@@ -10,8 +10,6 @@ Members announce their progress to each other:
 Version 0.2.0 announces only `keys`. A *leftover* is a member that may still have a retired key in a file.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple

@@ -3,8 +3,6 @@
 The identity's files are encrypted locally with a random key, and only that key is sent to the KMS.
 """
 
-from __future__ import annotations
-
 import hmac
 import os
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 https://kubernetes.io/docs/tasks/administer-cluster/kms-provider/#developing-a-kms-plugin-gRPC-server-kms-v2
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import uuid

@@ -4,8 +4,6 @@ A *probe* is a random key that one node's plugin has wrapped. The other nodes tr
 as their *verdict*. kms_plan.py decides what follows from the results.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

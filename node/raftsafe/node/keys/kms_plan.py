@@ -4,8 +4,6 @@ Each node has its own plugin, and any of them may be misconfigured. So every nod
 its plugin has wrapped, and the other nodes report whether their plugins can decrypt it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 from collections.abc import Mapping

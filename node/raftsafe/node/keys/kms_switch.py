@@ -3,8 +3,6 @@
 An objection is a reason why some member might be unable to decrypt the Secret. It is pending if waiting may resolve it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Keys are rotated while the node runs, and `NodeKeys.activate` switches every user of them to a new revision at once.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import logging

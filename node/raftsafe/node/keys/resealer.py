@@ -4,8 +4,6 @@ No progress is stored: the remaining work is whatever is still encrypted with an
 because versions and indexes do not change.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Final

@@ -13,8 +13,6 @@ If the nodes cannot save a renewed CA certificate, they log why. `safe doctor` a
 end.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Asks the API server which pods exist that may use a secret, whether or not they are connected."""
 
-from __future__ import annotations
-
 import functools
 import logging
 import re

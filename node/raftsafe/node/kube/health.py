@@ -1,7 +1,5 @@
 """Derives the health of a pod's application from the pod, for canaries and rotations. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ No exception of the HTTP client leaves this module, because it may contain a tok
 only the caller knows whether it still needs the answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

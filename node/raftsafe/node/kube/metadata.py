@@ -4,8 +4,6 @@ Only an object's UID, resourceVersion and deletionTimestamp are decoded. The par
 which may be sensitive, and no error quotes a response.
 """
 
-from __future__ import annotations
-
 import datetime
 from typing import Annotated, Final, Literal
 

@@ -7,8 +7,6 @@ Before Kubernetes 1.31 and etcd 3.4.31 or 3.5.13, or without the feature Consist
 not advance that cache. A resource in which nothing changes then looks like one that lags.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

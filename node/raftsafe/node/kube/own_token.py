@@ -5,8 +5,6 @@ signing key was replaced. A short lifetime would limit that wait, but the token 
 of the API server. So a pod has one token of each kind, and a node uses the other whenever one is rejected.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -16,8 +16,6 @@ These are the rules, from pkg/kubelet/prober and pkg/kubelet/kuberuntime. Native
 tests/e2e/charts/probe_times.py compares the result with a real kubelet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -5,8 +5,6 @@ client certificate, CertificateSigningRequest (certificates.k8s.io/v1). A malfor
 never counts as an approval or a refusal.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 import hashlib

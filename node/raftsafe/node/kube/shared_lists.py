@@ -1,7 +1,5 @@
 """Shares lists of the API server's objects among all callers, and keeps them for the next ones."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -8,8 +8,6 @@ that has lost its majority: it may be the only copy.
 `greetings` has the greeting of each connected peer, by member ID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Set
 from typing import Final
 

@@ -3,8 +3,6 @@
 Unpickling runs code that the sender chooses, whereas msgpack only produces data.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgpack

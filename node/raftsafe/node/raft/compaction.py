@@ -8,8 +8,6 @@ A snapshot is due after SAFE_SNAPSHOT_BYTES of log, or after half the last snaps
 also requests one when the room on the volume is less than the log's size.
 """
 
-from __future__ import annotations
-
 import itertools
 
 from raftsafe.node.raft.interfaces import SnapshotMeta

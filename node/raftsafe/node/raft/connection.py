@@ -5,8 +5,6 @@ dialer's handshake finishes before its certificate is checked, so it waits for t
 accepted from a peer before its greeting, except a dialed peer's notice that this node was replaced.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import struct

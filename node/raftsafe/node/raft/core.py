@@ -21,8 +21,6 @@ parts, each of which uses only those listed before it:
 election.py explains pre-votes, and the terms in a response to a vote.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

@@ -6,8 +6,6 @@ regularly, because writing and syncing a deleted file succeeds. upkeep.py handle
 A rewrite restores lost files from memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -11,8 +11,6 @@ A pre-vote asks the voters whether an election could succeed, without changing a
 response, "term" is the term of the election, and "current" is the voter's own term.
 """
 
-from __future__ import annotations
-
 from raftsafe.node.raft.interfaces import Message
 from raftsafe.node.raft.membership import Membership
 from raftsafe.node.raft.pinned import FOLLOWER

@@ -11,8 +11,6 @@ after each batch, and synced once a second. Releases before 0.3.0 ignore the fil
 segment.
 """
 
-from __future__ import annotations
-
 import errno
 import zlib
 from typing import Final, NamedTuple

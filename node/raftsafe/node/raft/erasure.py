@@ -14,8 +14,6 @@ In a large store, a round can start up to ten minutes late. The leader also wait
 is catching up. A node that is down or partitioned starts after it rejoins.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import math
 

@@ -4,8 +4,6 @@ A crash loses data that was not synced, and a file name is durable only once its
 the same WAL on a fake disk with these properties. An OSError is always passed on to the caller.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

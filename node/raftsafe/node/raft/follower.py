@@ -7,8 +7,6 @@ acknowledged writes.
 A snapshot covers everything up to the log's base. A response reports the room on this volume.
 """
 
-from __future__ import annotations
-
 import math
 
 from raftsafe.node.raft.interfaces import MEMBERSHIP, LogEntry, Message

@@ -4,8 +4,6 @@ The leader stops accepting proposals, waits until the target has the entire log,
 with a "timeout_now" message. A peer's `match` is the last index that it has acknowledged.
 """
 
-from __future__ import annotations
-
 import collections
 
 from raftsafe.node.raft.interfaces import Message

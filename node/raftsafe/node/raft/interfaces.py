@@ -3,8 +3,6 @@
 The driver of the core supplies them. The driver is either the store node (node.py) or the simulator.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable
 from typing import Any, Protocol

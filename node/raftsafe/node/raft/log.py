@@ -10,8 +10,6 @@ entry. It is at position 0 of `Log.entries`, so that list is never empty.
 An entry is the tuple (data, index, term), so `entry[0]` is its data, `entry[1]` its index and `entry[2]` its term.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import itertools

@@ -5,8 +5,6 @@ member has supported the next one for some hours; until then, any member can be 
 nothing to roll back to, and starts at the highest level that all members support. This module does no I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from raftsafe.model.levels import Level

@@ -7,8 +7,6 @@ member, and cannot vote again under the old ID. A configuration takes effect as 
 The `configured` names are the pod names in SAFE_PEERS.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Set
 from typing import Any

@@ -6,8 +6,6 @@ commit the removal. A scale-down removes the highest ordinals first. The leader 
 successor removes it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 
 from raftsafe.node.raft.core import Core

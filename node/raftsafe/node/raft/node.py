@@ -8,8 +8,6 @@ forwarded. The message type of an announcement is "word". The state machine eras
 is retired.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl

@@ -1,7 +1,5 @@
 """Decide when the Raft core needs its next tick, and keep a late tick from looking like a failure of the peers."""
 
-from __future__ import annotations
-
 from raftsafe.node.raft.election import Election
 from raftsafe.node.raft.replication import Replication
 from raftsafe.node.raft.state import RaftState

@@ -11,8 +11,6 @@ A partitioned host keeps running its store node, so two disks with one name can 
 until it is removed. Once it reaches a peer after that, it is rejected and exits.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 

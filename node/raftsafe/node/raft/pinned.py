@@ -7,8 +7,6 @@ This module relies on private names. With another release, the library's own han
 import fails if its sources differ in any byte.
 """
 
-from __future__ import annotations
-
 import _socket
 import hashlib
 import operator

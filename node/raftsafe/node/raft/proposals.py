@@ -4,8 +4,6 @@ A REGULAR entry holds a command for the state machine. The outcome LOST means th
 applied. REFUSED and OVERLOADED mean that nothing changed.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Callable, Sequence

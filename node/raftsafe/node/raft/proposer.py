@@ -7,8 +7,6 @@ The outcome of a request is APPLIED or READ if it succeeded. REFUSED and OVERLOA
 means that the result is unknown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Callable, Mapping

@@ -8,8 +8,6 @@ Each round of messages from the leader has a sequence number, `seq`, which the r
 index of the leader's first entry in its term.
 """
 
-from __future__ import annotations
-
 import collections
 from typing import Any
 

@@ -21,8 +21,6 @@ A leader hands over before it pauses. The member that leads during the pause app
 one to commit.
 """
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

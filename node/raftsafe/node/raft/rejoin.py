@@ -6,8 +6,6 @@ majority has confirmed its leadership, and a leader has every acknowledged write
 releases.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl

@@ -7,8 +7,6 @@ Each call to `replicate` is a round. To rewind is to resend from an earlier inde
 the last rewind causes no further rewind.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import math

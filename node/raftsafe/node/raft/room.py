@@ -8,8 +8,6 @@ reserve shrinks, and the files that were set aside go last.
 The log's segment files end in ".seg", snapshots in ".rss", and files that are still being written in ".part".
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import logging

@@ -1,7 +1,5 @@
 """Re-read a running node's files a little at a time, to find damage while the data is still in memory."""
 
-from __future__ import annotations
-
 import errno
 import os
 import zlib

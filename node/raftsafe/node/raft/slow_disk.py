@@ -4,8 +4,6 @@ A node does not lead while such a write is pending (core.py). If every disk is s
 the other, and each disk looks healthy between two writes.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Mapping

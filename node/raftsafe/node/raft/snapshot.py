@@ -11,8 +11,6 @@ chunks by a worker thread, and never held in memory as one blob.
 The last byte of the magic is the format number.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import errno

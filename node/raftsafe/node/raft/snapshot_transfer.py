@@ -7,8 +7,6 @@ acknowledged as done only after the file is verified, fsynced and loaded.** A me
 To install a snapshot is to verify the received file and load it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 
 from raftsafe.node.raft.interfaces import Message, SnapshotMeta

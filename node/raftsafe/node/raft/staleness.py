@@ -4,8 +4,6 @@ A member whose disk hangs or is full stays connected, but applies nothing, so it
 sidecars move to other members. Canaries and rotations therefore treat it like a member that is disconnected.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftsafe.node.base.ticks import next_tick

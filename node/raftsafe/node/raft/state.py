@@ -3,8 +3,6 @@
 Role, term, vote and indexes are inherited from pysyncobj (pinned.py).
 """
 
-from __future__ import annotations
-
 import dataclasses
 import math
 from typing import Any

@@ -3,8 +3,6 @@
 `level_waits_for` has the reasons why the store does not move to the next storage level.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 

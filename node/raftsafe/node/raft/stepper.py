@@ -4,8 +4,6 @@
 while a batch is being written form the next batch.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ connection.py has the protocol of one connection, and its terms. A hint is the I
 a pod; pings carry the hints in their field "at".
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

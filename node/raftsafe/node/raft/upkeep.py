@@ -6,8 +6,6 @@ deletes the damaged files that were set aside at startup, once the node is a vot
 An erasure is pending until an erasure round has deleted the older files.
 """
 
-from __future__ import annotations
-
 import functools
 import logging
 import os

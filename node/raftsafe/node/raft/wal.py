@@ -7,8 +7,6 @@ files are kept until the new one is complete.
 wal_writer.py appends to the log, and explains sealing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -16,8 +16,6 @@ at the end of the last segment cannot be seen in the file; end_mark.py detects t
 An operation is a tuple that starts with its kind.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import struct
 import zlib

@@ -7,8 +7,6 @@ A segment holds records, each with a batch of operations. Its first operation is
 durable state and that tail.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import errno
 import re

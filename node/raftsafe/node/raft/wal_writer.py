@@ -11,8 +11,6 @@ To seal a batch is to encrypt it as a record. Each segment begins with a START o
 state.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import logging

@@ -5,8 +5,6 @@ condition for each job, which took more interpreter time than encrypting the bat
 disk does not keep the process alive.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import queue

@@ -18,8 +18,6 @@ login ends at once if the new version has no overlap, if a field that is not gen
 values, or if the old value had expired or was deleted. `safe undelete` before the write avoids the last case.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, cast, get_args
 

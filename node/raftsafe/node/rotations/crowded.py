@@ -12,8 +12,6 @@ A released version without overlap, such as an imported one, first gets that of 
 a slot for the login that pods leave.
 """
 
-from __future__ import annotations
-
 from raftsafe.node.crypto.primitives import NotAuthentic
 from raftsafe.node.rotations.applier import Decrypt
 from raftsafe.node.store import overlap

@@ -7,8 +7,6 @@ A rotation replaces a secret's generated values in steps, each of which is a new
 driver's loop. A "note" is a command that records progress and changes no value.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -6,8 +6,6 @@ each provisional first version must be *cleared*: all nodes report on their pods
 compares the reports with the API server's list of pods. See docs/internals/delivery.md#a-total-loss.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Mapping

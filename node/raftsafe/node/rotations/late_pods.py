@@ -4,8 +4,6 @@ Such a pod reads the secret only at startup. It started beside a stale node, or 
 that login then begins again once the pod has moved on, unless a user has forced the step.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final

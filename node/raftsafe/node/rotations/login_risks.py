@@ -7,8 +7,6 @@ Jobs and the applier need no `notify`. `verify` does not show that a pod reloads
 login during the overlap. A workload is checked once it has a pod, and a percent-encoded password is found too.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Final

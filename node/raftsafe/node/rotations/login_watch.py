@@ -1,7 +1,5 @@
 """Gathers the pods and the values from which login_risks.py decides. The result is only shown, and never stored."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence

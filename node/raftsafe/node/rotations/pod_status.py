@@ -1,7 +1,5 @@
 """Released names, which raftsafe itself no longer uses. Each calls the rule that has replaced it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 

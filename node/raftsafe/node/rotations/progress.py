@@ -16,8 +16,6 @@ A pod with `mode: init` must be recreated twice, during NEXT and during PREVIOUS
 a user writes without an applier, nor a pod that starts beside a node without a quorum.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 

@@ -6,8 +6,6 @@ A step is one version in the rotation of a generated secret. A standing is the s
 pinned pod reads the secret only at startup, and `in_use` is the version that it started with.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 The choice depends only on the records and the time, so every node makes the same one.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections import defaultdict

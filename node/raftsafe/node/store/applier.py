@@ -4,8 +4,6 @@ Every new version goes to the applier first. Applications keep the released vers
 new one, unless it holds only values that the applier accepts already. Meanwhile a canary and a rotation are paused.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 from raftsafe.model.basic import Count, Millis

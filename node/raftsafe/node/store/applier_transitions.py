@@ -12,8 +12,6 @@ leaked values valid. For the same reason, the store generates another replacemen
 release, and until that release it refuses a put that is not valid yet, unless the put has a canary.
 """
 
-from __future__ import annotations
-
 from msgspec import UNSET
 from msgspec.structs import replace
 

@@ -7,8 +7,6 @@ The store derives the author from the actor that every command has, so no reques
 no limit or quota refuses a write because of it.
 """
 
-from __future__ import annotations
-
 import functools
 from typing import Annotated, Final
 

@@ -4,8 +4,6 @@ Pods are admitted in three waves: one pod, then a quarter, then all. An admitted
 goes back to a lower version. canary_transitions.py changes this state, and node/canaries/ decides when.
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 from typing import Annotated, Final, Literal, NamedTuple

@@ -5,8 +5,6 @@ it, and a put that omits it keeps it: clients before 0.11.0 cannot name it. The 
 takes a write (node/api/always_canary.py).
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from raftsafe.model.attributes import Attributes

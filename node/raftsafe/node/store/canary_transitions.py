@@ -11,8 +11,6 @@ if the version on trial is put again after the settled version got the same edit
 Below the levels MARKS and CHANGE_RULES, the earlier rules apply, because nodes of older releases apply the same log.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import asdict, replace
 
 from raftsafe.model.api.evidence import UNCHECKED

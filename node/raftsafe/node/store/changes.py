@@ -3,8 +3,6 @@
 This is not part of the replicated state. It is lost at a restart, after which every name counts as changed anyway.
 """
 
-from __future__ import annotations
-
 import functools
 import itertools
 import operator

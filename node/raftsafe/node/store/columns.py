@@ -7,8 +7,6 @@ NAMES lists all attributes of a secret, and RECIPE those about rotation. NONE st
 and for the change that clears all of them. WINDOW_KEPT is the change that clears only the rotation settings.
 """
 
-from __future__ import annotations
-
 import functools
 import operator
 from collections.abc import Callable

@@ -9,8 +9,6 @@ stored format, that introduced it. NONE is the value of `attributes` that clears
 changes none. An attribute that is UNSET stays unchanged, and is stored as KEEP.
 """
 
-from __future__ import annotations
-
 import operator
 from typing import Annotated, Any, Final, Literal, get_args
 

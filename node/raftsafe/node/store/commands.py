@@ -4,8 +4,6 @@ A command that breaks a limit cannot be encoded, so the log holds no command tha
 depend on stored data are in transitions.py.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, ClassVar, Final, Literal, TypeAlias, TypedDict, TypeVar
 

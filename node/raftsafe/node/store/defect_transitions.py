@@ -4,8 +4,6 @@ No state in between is ever visible, so the value reaches neither the applier no
 Below level APPLICATIONS the leader undoes it instead (node/certificates/trials.py).
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

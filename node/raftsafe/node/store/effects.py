@@ -19,8 +19,6 @@ However often a value is repeated, the history keeps the last different one, unl
 version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

@@ -4,8 +4,6 @@ To seal a value is to encrypt it, and a write ID identifies one ciphertext. The 
 place of a secret's version.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -9,8 +9,6 @@ reached it. The old form stays readable forever; tests/vectors holds a store of 
 A new store starts at the newest level.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -3,8 +3,6 @@
 The wording of a result is replicated too, so it must never change.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import Struct

@@ -15,8 +15,6 @@ or a pod that is disconnected, may have any login released since its own. A logi
 soon as it is replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Checks and adjusts a command against the node's local state before it is proposed. Nothing here is replicated."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

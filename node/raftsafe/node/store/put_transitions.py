@@ -1,7 +1,5 @@
 """Builds the record that a put leaves; see transitions.py."""
 
-from __future__ import annotations
-
 import sys
 
 from msgspec.structs import replace

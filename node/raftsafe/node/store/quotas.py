@@ -9,8 +9,6 @@ At the limit, a new value removes the secret's oldest versions, if necessary eve
 an applier needs room for two versions. safe-control retries a SafeSecret until it fits.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple, TypeAlias

@@ -10,8 +10,6 @@ storage level (levels.py).
 docs/internals/delivery.md#the-views-of-a-record relates `settled`, `released`, `for_applier` and the other views.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Annotated, Final, Literal
 

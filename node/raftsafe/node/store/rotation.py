@@ -20,8 +20,6 @@ while the secret was deleted or on trial. A rollback brings back the older versi
 need them: if it had other generated fields, or only one of the two versions has overlap.
 """
 
-from __future__ import annotations
-
 import enum
 import zlib
 from typing import Annotated, Final

@@ -3,8 +3,6 @@
 rotation.py describes the steps and the period.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from raftsafe.model.attributes import NONE, Attributes

@@ -47,8 +47,6 @@ patch, so a not-before time must leave Git before its scheduled version is disca
 undone tries it again. `safe backup restore --replace` also restores or removes `always_canary`.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -12,8 +12,6 @@ A snapshot comes from a disk or from a peer of another release. Anything incompl
 a state that is wrong on one node would stay wrong.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Keeps names sorted in blocks. In a single list of 100,000, each insertion would move half of the entries."""
 
-from __future__ import annotations
-
 import bisect
 import itertools
 import operator

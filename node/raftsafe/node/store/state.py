@@ -3,8 +3,6 @@
 A snapshot holds exactly this state, so a loaded state can be swapped in as one object.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from typing import Final, TypeAlias

@@ -10,8 +10,6 @@ Only a put, a rollback and an undo create a version. An unknown command or key i
 otherwise silently diverge.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Any, Final

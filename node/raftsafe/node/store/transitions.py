@@ -12,8 +12,6 @@ the store's limit. A secret's grants are "open" if it was created without naming
 since; a restore may then add some. A `Draft` holds changed records on top of a state that stays untouched.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Any

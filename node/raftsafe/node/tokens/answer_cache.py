@@ -5,8 +5,6 @@ Every answer has two time limits. While it is *fresh*, it is used without waitin
 used if the API server does not respond. After that it is never used.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable

@@ -6,8 +6,6 @@ raftsafe.node.tokens.revocations and raftsafe.node.tokens.authorizer define what
 rejected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -11,8 +11,6 @@ Such a token is valid for two hours. Deleting the request revokes it within 10 s
 same hour, the same token becomes valid again.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections import Counter

@@ -14,8 +14,6 @@ stream. With working watches, a deleted pod's stream is closed within 6 s. Witho
 the token for another 10 s, or 60 s while the pod is being deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import logging

@@ -8,8 +8,6 @@ Only the API server verifies the tokens of an identity provider, so their users 
 down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from raftsafe.model.errors import Rejected

@@ -5,8 +5,6 @@ that means RS256: neither the API server nor an external signer uses RS384, RS51
 (kubernetes/pkg/serviceaccount: jwt.go and externaljwt/plugin).
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from typing import Final, Literal, get_args

@@ -5,8 +5,6 @@ fetch never drops a key: keys expire only when the last successful fetch is too 
 at most one request in ten seconds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

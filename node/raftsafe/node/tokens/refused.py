@@ -3,8 +3,6 @@
 Where pods come and go, most of these belong to deleted pods and never return, so only a digest of each is kept.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Final
 

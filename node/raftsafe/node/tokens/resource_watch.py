@@ -10,8 +10,6 @@ Until then, a deleted pod keeps its stream, at most until its token expires.
 Only UIDs and deletion times are kept, and nothing from a response is logged, because annotations can be sensitive.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import logging

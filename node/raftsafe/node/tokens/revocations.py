@@ -11,8 +11,6 @@ the API server accepts other tokens of its signer, which is the issuer and the s
 stops checking it (`watch`), and is notified when one of these conditions ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import math

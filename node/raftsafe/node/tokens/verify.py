@@ -7,8 +7,6 @@ A token must be a signed JWT of at most 16 KiB, with a key ID and `exp`, and wit
 `jwk`, `jku`, `x5u` and `x5c` are ignored. Its `kubernetes.io` claim, if any, must agree with `sub`.
 """
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import hashlib

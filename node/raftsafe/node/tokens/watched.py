@@ -4,8 +4,6 @@ Such a token is *watched*: the API server has accepted it, the watches show its 
 (the issuer and the signing key) is trusted. revocations.py decides all that.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Set
 from typing import Generic, TypeVar

@@ -1,7 +1,5 @@
 """Commits the commands that a node proposes by itself, and writes their audit lines."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple

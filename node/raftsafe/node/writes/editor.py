@@ -9,8 +9,6 @@ The rules give a running canary a *fate*: an edit *joins* it if only the trial v
 pods use (node/store/overlap.py).
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple

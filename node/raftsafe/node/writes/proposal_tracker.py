@@ -4,8 +4,6 @@ A proposal can time out, or outlive its leader, and still be committed. The prop
 local store, so it can write the audit line that only it has the details for.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Turns plaintext values into a Put command, for API requests and for rotations alike."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from raftsafe.model.attributes import NONE, Attributes

@@ -20,8 +20,6 @@ The methods that write are generators. Each bare `yield` follows a change to the
 tests simulate a crash.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -10,8 +10,6 @@ SECRET and GONE each carry one change. A *full* SYNC also says that the pod shou
 on this stream. HELLO lists the versions that the pod has.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final

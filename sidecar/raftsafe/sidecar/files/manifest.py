@@ -95,7 +95,7 @@ class Manifest:
         """Return the secrets whose value in the files is not from `store`."""
         return self.former if self.store in ("", store) else frozenset(self.secrets)
 
-    def misses_version(self, update: "FilesUpdate") -> bool:
+    def misses_version(self, update: FilesUpdate) -> bool:
         """Return whether a secret may have had a version between the one in the files and the one in `update`."""
         former = self.former_secrets(update.store)
         return any(
@@ -126,7 +126,7 @@ def secret_path(name: str, own_namespace: str) -> str:
     return base if namespace == own_namespace else f"@{namespace}/{base}"
 
 
-def next_manifest(before: Manifest, update: "FilesUpdate", own_namespace: str, rendered: Mapping[str, int]) -> Manifest:
+def next_manifest(before: Manifest, update: FilesUpdate, own_namespace: str, rendered: Mapping[str, int]) -> Manifest:
     """Return the manifest of the next generation. A secret whose path a rendered file uses moves below RAW.
 
     Raises ValueError for a name that is not safe as a path.
@@ -158,7 +158,7 @@ def next_manifest(before: Manifest, update: "FilesUpdate", own_namespace: str, r
     return replace(after, written=_next_write_times(before, update))
 
 
-def _next_write_times(before: Manifest, update: "FilesUpdate") -> dict[str, int]:
+def _next_write_times(before: Manifest, update: FilesUpdate) -> dict[str, int]:
     written = {name: at for name, at in before.written.items() if name in before.secrets and name not in update.changes}
     for name, secret in update.changes.items():
         if secret is not None and secret.written_ms:

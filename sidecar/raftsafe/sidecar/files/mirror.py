@@ -8,8 +8,6 @@ The directory itself is never replaced, so a mount of it follows every change. A
 differs. Methods raise OSError and WriteError unless they say otherwise.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -5,8 +5,6 @@ current one: a volume or a container's variables from their *bundle* (render/rep
 the replaced secrets.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Iterable
 

@@ -9,8 +9,6 @@ links like the root. Its files are hard links, so they use no space and keep the
 A *mirror* is a generation's copy in the view. A rendered file is *optional* if the pod can start without it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterable

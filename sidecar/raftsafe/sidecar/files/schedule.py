@@ -6,8 +6,6 @@ revoked value must not wait for that, so a partial update, which has only the re
 A *full* update has all committed changes. A rendered file is *dropped* if it is absent from the volume.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

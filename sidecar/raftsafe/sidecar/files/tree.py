@@ -4,8 +4,6 @@ No link is followed, no file is overwritten, and no other user can read a file b
 OSError unless they say otherwise.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json

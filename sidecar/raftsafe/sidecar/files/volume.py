@@ -3,8 +3,6 @@
 Plaintext must not reach a disk, so this is checked before anything is written. An unknown file system counts as a disk.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

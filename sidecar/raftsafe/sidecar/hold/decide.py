@@ -5,8 +5,6 @@ without a check. Failed checks count once the containers are ready, and the pod 
 check. If its value is undone or replaced, a pod with `notify: restart` stays unready until it is replaced.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from typing import Final

@@ -4,8 +4,6 @@ These checks take the place of the notifier's. Those stop while the store is unr
 neither may keep a pod that works from becoming Ready.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

@@ -7,8 +7,6 @@ accepted TCP is merely busy, as all are after one of them fails, so it gets at l
 A *head start* is the time that a dial gets before the next one begins.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import functools

@@ -1,7 +1,5 @@
 """Tracks whether the connected store node is alive, whether it is stale, and when to try another. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftsafe.sidecar.link.schedule import Route

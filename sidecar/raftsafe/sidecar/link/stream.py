@@ -4,8 +4,6 @@ A sidecar keeps no standby stream. That would double the nodes' memory per sidec
 both streams.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -4,8 +4,6 @@ The kubelet renews a projected token on disk, and the store node needs the new o
 node verifies tokens; this module does not.
 """
 
-from __future__ import annotations
-
 import binascii
 import json
 from dataclasses import dataclass, field

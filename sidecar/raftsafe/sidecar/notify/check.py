@@ -1,7 +1,5 @@
 """Checks whether the application runs and could be notified, without notifying it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftsafe.sidecar.notify import listeners

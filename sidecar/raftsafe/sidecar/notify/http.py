@@ -1,7 +1,5 @@
 """Sends one HTTP request to the pod itself. Only the child process of send.py imports this module."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import ssl

@@ -1,7 +1,5 @@
 """Finds the addresses on which the pod listens. It reads the kernel's tables, so the application sees no connection."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from typing import Final

@@ -5,8 +5,6 @@ each is due. Separately, the notifier *checks* at intervals that the application
 disturbing it. Results reach the store node as a *report*, which is part of the pod's next receipt.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

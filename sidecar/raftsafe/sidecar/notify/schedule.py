@@ -8,8 +8,6 @@ An *attempt* is one notification or one health check. The pod *confirms* an inde
 result. It sends that index to the store node in a *report*, because rotations wait for it.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

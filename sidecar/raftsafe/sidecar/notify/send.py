@@ -14,8 +14,6 @@ the method and the URL. `proc` is the mount point of procfs. A name matches a pr
 A pid file must be in a volume of the pod. A request has no body.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import errno
 import os

@@ -13,8 +13,6 @@ The first suspension lasts about a minute, and each further kill lengthens it, u
 template's secrets ends it within about 15 minutes.
 """
 
-from __future__ import annotations
-
 import binascii
 import contextlib
 import os

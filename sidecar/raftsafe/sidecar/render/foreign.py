@@ -4,8 +4,6 @@ Anyone can grant such a secret to the pod, so it must never make a file fail: th
 and omits the rest.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterable, Iterator

@@ -15,8 +15,6 @@ For `environ`, `rule.variables` has the items of SAFE_ENV: `SECRET`, `SECRET:*` 
 `SECRET:FIELD as NAME`.
 """
 
-from __future__ import annotations
-
 import binascii
 import contextlib
 import json

@@ -7,8 +7,6 @@ because an annotation, a LimitRange or a resize can change it. pod_memory.py dea
 https://docs.kernel.org/admin-guide/cgroup-v2.html#memory-interface-files
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping
 from typing import Final

@@ -4,8 +4,6 @@ The sidecar does not load Jinja2, so this recognizes only the plain ways to name
 can read them all.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

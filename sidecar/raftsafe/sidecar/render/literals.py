@@ -4,8 +4,6 @@ An error may repeat only a *literal*: a name that is written where it is looked 
 `secret("name")`. These are marked when the template is compiled, so no text is compared with a value.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 COMPUTED_NAME: Final = "nothing has the computed name or index, which is not shown"

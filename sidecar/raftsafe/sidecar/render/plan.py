@@ -1,7 +1,5 @@
 """Records the rendered files of the next generation, and what becomes of one that fails."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final

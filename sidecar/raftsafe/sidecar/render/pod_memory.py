@@ -7,8 +7,6 @@ at any limit, it discards pages that are marked MADV_FREE before it kills a proc
 The application can still take the memory afterwards. crashes.py covers that.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import math

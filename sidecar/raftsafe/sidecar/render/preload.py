@@ -4,8 +4,6 @@ An import that runs out of memory does not always raise MemoryError, and another
 example, `encodings` remembers a codec that it could not load as unknown. A valid template would then fail.
 """
 
-from __future__ import annotations
-
 import contextlib
 import encodings
 import importlib

@@ -17,8 +17,6 @@ A pod can have 32 rendered files of up to 1 MiB each. A path can have up to four
 completes.
 """
 
-from __future__ import annotations
-
 import binascii
 import contextlib
 from collections.abc import Iterable, Mapping

@@ -7,8 +7,6 @@ files, and a container has no variables to start with.
 The kubelet's rules are in MakePayload (pkg/volume/secret) and makeEnvironmentVariables (pkg/kubelet).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from raftsafe.sidecar.files.mirror import File, Files, pack

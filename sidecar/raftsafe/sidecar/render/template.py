@@ -17,8 +17,6 @@ Rendering may use 4 s of CPU time, and up to 60 s on a busy CPU. Until it ends, 
 webhook checks the templates that are in the annotation itself, up to 32 KiB per pod.
 """
 
-from __future__ import annotations
-
 import binascii
 import contextlib
 import functools

@@ -4,8 +4,6 @@ Text and numbers are written as they are, bytes as UTF-8 text, and lists and map
 Python's own notation, such as `{'a': 1}` or `b'...'`, never reaches a file.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, ItemsView, Iterator, KeysView, ValuesView
 from typing import Any, Final

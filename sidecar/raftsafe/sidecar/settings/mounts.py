@@ -1,7 +1,5 @@
 """Finds the file system type of a path. The sidecar and `safe dev` use it to check that a directory is in memory."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

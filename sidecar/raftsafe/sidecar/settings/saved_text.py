@@ -5,8 +5,6 @@ characters in each code page, and a wrong guess would change a password. Errors 
 quote the text.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 _BYTE_ORDER_MARKS: Final = (

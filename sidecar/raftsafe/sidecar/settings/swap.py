@@ -1,7 +1,5 @@
 """Finds out whether the kernel can write this process's memory to swap. Store nodes and safe-control ask too."""
 
-from __future__ import annotations
-
 from typing import Final
 
 SWAPS = "/proc/swaps"

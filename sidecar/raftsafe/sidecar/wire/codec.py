@@ -5,8 +5,6 @@ name is its key in the body. A check takes the key and the received value, and r
 ProtocolError names the key and the rule, never the value.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import socket

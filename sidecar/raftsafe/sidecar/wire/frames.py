@@ -4,8 +4,6 @@ A frame is a 4-byte big-endian length followed by a msgpack array `[type, body]`
 allocated beyond the limits below, because the peer may not be authenticated yet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, NoReturn
 

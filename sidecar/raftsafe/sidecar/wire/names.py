@@ -3,8 +3,6 @@
 A name becomes a path in the pod, so an invalid one is refused and never repaired.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable
 from typing import Final

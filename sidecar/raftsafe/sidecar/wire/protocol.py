@@ -13,8 +13,6 @@ no socket or clock, and the caller must answer each PING. A ProtocolError on rec
 arrives after that, or after a goodbye that the peer has not seen yet, is dropped.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable
 from dataclasses import replace

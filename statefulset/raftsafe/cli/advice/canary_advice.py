@@ -7,8 +7,6 @@ A `Rollout` has one `Standing`, or status report, for each pod. A pod is `outsid
 or does not use the secret.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple

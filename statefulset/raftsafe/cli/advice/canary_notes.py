@@ -5,8 +5,6 @@ The write has already succeeded, so a check that fails or takes too long causes 
 `HIDDEN` replaces the namespace of a pod that the user may not see.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import time

@@ -4,8 +4,6 @@ which still use the Kubernetes Secret of its name, and whether its service accou
 These lookups never fail a command. They are skipped if the store is not reached through the API server.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping

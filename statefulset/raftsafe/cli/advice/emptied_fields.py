@@ -4,8 +4,6 @@ That line is a valid empty value, but it is also what an unset variable leaves i
 sizes in the secret's history, so it works with nodes of every release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 

@@ -4,8 +4,6 @@ A hold only keeps a pod out of the ready endpoints of its Services. A load balan
 Service cannot be seen, and neither can a web server that also takes work from a queue.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

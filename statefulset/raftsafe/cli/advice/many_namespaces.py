@@ -3,8 +3,6 @@
 A user who may not list in all namespaces gets nothing from here, and the caller then asks in each.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING, Any, Final

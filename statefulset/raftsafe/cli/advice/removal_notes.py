@@ -1,7 +1,5 @@
 """Reports which of the fields that a write has removed pods keep for now."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Prints the conflicts among the rotation settings of `safe seal`, and the logins that a rotation will break."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Collection, Iterable

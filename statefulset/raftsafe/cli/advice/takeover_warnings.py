@@ -1,7 +1,5 @@
 """Warns of the logins that are lost when a team gives rotation up."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 No lookup fails a command, and one that the user may not make is skipped.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import time

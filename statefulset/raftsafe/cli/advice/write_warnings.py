@@ -6,8 +6,6 @@ These lookups never fail a command. They are skipped for a user who may not read
 A new field that resembles no other gets no warning if a pod takes all fields, unless the write has a canary.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import time

@@ -8,8 +8,6 @@ detected too.
 Only the audit key shows that lines are authentic. Without it, verification shows only that nothing was lost in transit.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

@@ -4,8 +4,6 @@ Consoles export the newest line first, and lines with the same timestamp in any 
 cells are therefore sorted by their sequence numbers. Lines of a text log must be in order, or exactly reversed.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Iterator
 

@@ -4,8 +4,6 @@ audit_chain.py defines chains and links. Hashes cover a line's exact text, so a 
 collector has kept only its parsed fields.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path

@@ -8,8 +8,6 @@ was not set. The store reports `untried` if it skipped a canary, and `undone` if
 `updated` means a new version, and `changed` means that only grants or attributes changed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import enum

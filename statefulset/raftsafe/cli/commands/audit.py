@@ -3,8 +3,6 @@
 It contacts no node, so it works years later and without the cluster.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The store holds only the public half of the recovery key. With --local, a backup
 available without a quorum but may be *stale*, or out of date.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -4,8 +4,6 @@ The first fault always hits the leader. In a cluster, all store nodes must be re
 most two hours. If the store has no persistent volumes, the run never kills a majority.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import time

@@ -1,7 +1,5 @@
 """`safe delete`, `safe undelete` and `safe purge`, of one secret or several."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Container, Sequence
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """`safe dev`: validates the options. dev runs the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`safe doctor`: print the findings with their remedies. It repairs nothing."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass

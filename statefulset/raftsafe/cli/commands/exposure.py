@@ -1,7 +1,5 @@
 """`safe audit exposure`: which versions a pod, service account, Kubernetes node or user had, and who had a secret."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import time

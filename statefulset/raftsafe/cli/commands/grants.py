@@ -1,7 +1,5 @@
 """`safe grant`, `safe revoke` and `safe explain`: which workloads get a secret."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """`safe images`: build the images of an installation, even if raftsafe was installed without its source tree."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Final

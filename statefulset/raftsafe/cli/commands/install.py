@@ -7,8 +7,6 @@ the CA bundles that it publishes are deleted. Running pods keep their files, exc
 `deletionPolicy: Retain`. On a cluster without RBAC, the first `kubectl delete` may leave the CRD.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 

@@ -3,8 +3,6 @@
 A key ring has the keys of one kind: the active key, older keys, and during a rotation the next key.
 """
 
-from __future__ import annotations
-
 import time
 from typing import TYPE_CHECKING, Any, Final
 

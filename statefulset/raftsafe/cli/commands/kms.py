@@ -4,8 +4,6 @@ The *identity* is the Kubernetes Secret that holds the store's root key and CAs.
 of that Secret contains it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import click

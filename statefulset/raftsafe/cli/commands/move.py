@@ -1,7 +1,5 @@
 """`safe move`: prepare the move of a Helm release. This reads the arguments; the steps are in cli/moves/steps.py."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

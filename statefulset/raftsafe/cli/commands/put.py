@@ -3,8 +3,6 @@
 `change` is the attributes that the options set or clear, such as the validity window and the rotation settings.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, TypeVar

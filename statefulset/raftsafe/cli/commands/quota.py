@@ -4,8 +4,6 @@ A quota limits two *resources*: the number of secrets, and bytes. `share` return
 them. A limit's `source` says whether it is inherited from the default, or from `safe install --quota`.
 """
 
-from __future__ import annotations
-
 import click
 from msgspec import UNSET
 

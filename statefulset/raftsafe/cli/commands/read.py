@@ -3,8 +3,6 @@
 A value that `get --reveal` receives goes only to standard output, and to a terminal only with --to-terminal.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Sequence

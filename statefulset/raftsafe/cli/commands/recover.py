@@ -7,8 +7,6 @@ with new disks. `missing` counts committed log entries that it lacks, and `unsur
 committed. `pods_ahead` counts the pods that have seen changes which it has not applied.
 """
 
-from __future__ import annotations
-
 import time
 from typing import TYPE_CHECKING, Final
 

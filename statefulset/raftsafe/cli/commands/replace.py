@@ -5,8 +5,6 @@ It takes the same steps as safe-control, which continues them if this command en
 control/controller/replacement has those steps, and their terms.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

@@ -7,8 +7,6 @@ A result lists secrets by action. A `regranted` secret gets back only its grants
 and is left unchanged, and a `skipped` one could not be restored.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path

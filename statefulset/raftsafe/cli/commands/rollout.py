@@ -13,8 +13,6 @@ respond, and has not reconnected.
 The command of `resume --check` runs with /bin/sh. It gets no standard input, and its output goes to standard error.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import math

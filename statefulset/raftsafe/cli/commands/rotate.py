@@ -1,7 +1,5 @@
 """`safe rotate`: rotate the fields that the store generates."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import click

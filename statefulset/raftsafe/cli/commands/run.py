@@ -1,7 +1,5 @@
 """`safe run`: reveal secrets, and become a program that has them as variables. cli/running has the steps."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final

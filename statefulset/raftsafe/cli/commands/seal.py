@@ -1,7 +1,5 @@
 """`safe seal`: print a SafeSecret manifest whose values only the store can decrypt. No value is sent anywhere."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -8,8 +8,6 @@ from an earlier store. `render` and `notify` are the errors from rendering templ
 `left` means that the sidecar shut down cleanly.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING

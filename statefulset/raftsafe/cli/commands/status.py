@@ -3,8 +3,6 @@
 Every node is queried, because each knows only its own state. A silent member is one that did not respond.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -5,8 +5,6 @@ was `superseded` during its canary, or that the secret was `deleted` at that ver
 each version, and `may_go` that no pod can still need an older one.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Detects manual changes by comparing each object with its last applied configuration. Performs no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

@@ -3,8 +3,6 @@
 A `spec` is the spec of a StatefulSet or a Deployment.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Declares what `safe doctor` gathers, as plain data, so that its checks can be tested without a cluster. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 

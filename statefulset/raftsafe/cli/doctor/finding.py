@@ -1,7 +1,5 @@
 """Defines the result of a `safe doctor` check, and helpers that several checks share. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal

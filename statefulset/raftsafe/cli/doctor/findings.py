@@ -1,7 +1,5 @@
 """Runs every check on the facts, and sorts the findings, worst first. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ Kubernetes marks a node NotReady about 50 s after its last heartbeat. Until then
 kubelet answers no port-forward while others do, and its Lease falls behind the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Limits the facts to what concerns one namespace: its pods, the secrets that it owns or gets, and the store itself."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import TypeVar

@@ -1,7 +1,5 @@
 """Finds the store and the cluster that `safe doctor` examines. Either can be missing."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

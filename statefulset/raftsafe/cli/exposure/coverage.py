@@ -7,8 +7,6 @@ Hashes are not checked here, because collectors reformat lines. `safe audit veri
 A *delivery* is a secret that a store node sent to a pod.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 from collections.abc import Collection, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Turns the bytes of a log file into text: decompresses it, detects its encoding and normalizes its line ends."""
 
-from __future__ import annotations
-
 import codecs
 import io
 import itertools

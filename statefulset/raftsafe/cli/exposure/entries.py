@@ -5,8 +5,6 @@ writes each line with `event` first and `mac` last. The `mac` links the line to 
 it can be verified only with the line's exact text.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

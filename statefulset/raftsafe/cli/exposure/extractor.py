@@ -11,8 +11,6 @@ Some text *quotes a client*: it repeats what a caller sent, such as the reason f
 audit line there, so such text is never searched.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Runs one exposure query: reads the log files, consults the store, and prints the answer."""
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from collections.abc import Collection, Iterator, Sequence

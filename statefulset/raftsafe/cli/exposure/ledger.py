@@ -11,8 +11,6 @@ fields that a request wrote or read, and `fields_set` those whose values it set,
 describes the tables.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import sqlite3
 from collections import defaultdict

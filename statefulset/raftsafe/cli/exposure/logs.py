@@ -8,8 +8,6 @@ A CSV file must have each whole audit line in one column. For `safe audit verify
 order, or exactly reversed.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 An audit line starts with LINE_START, and its last JSON member is `mac`.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -10,8 +10,6 @@ The column HOW says how a value was exposed: the store `sent` it, a client `clai
 lists the secrets to rotate, and `complete` is false if the logs have a gap.
 """
 
-from __future__ import annotations
-
 import functools
 import itertools
 import json

@@ -8,8 +8,6 @@ The *budget* limits the work that is spent on text that cannot be decoded. It is
 the scanner advances.
 """
 
-from __future__ import annotations
-
 import enum
 import json
 import re

@@ -7,8 +7,6 @@
 - runs, dropped, restarted: the line numbers found, the lines dropped and the restarts of each chain (coverage.py).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 TABLES: Final = """

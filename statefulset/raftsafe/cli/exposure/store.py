@@ -4,8 +4,6 @@ The store is optional, because logs may be read years later or elsewhere. No sec
 investigating does not become another holder.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING

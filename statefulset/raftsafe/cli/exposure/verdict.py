@@ -9,8 +9,6 @@ the other pods keep the version `before` it. A *lost store* is one that was repl
 may reuse its version numbers.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple

@@ -12,8 +12,6 @@ current directory. A dry run reads the stored values, which is audited. After a 
 `secrets`, `not_applied` and `unknown`.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import contextlib

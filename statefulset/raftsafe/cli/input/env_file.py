@@ -12,8 +12,6 @@ No variable is substituted. No message quotes a line, name or value, because any
 place.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

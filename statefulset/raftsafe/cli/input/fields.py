@@ -7,8 +7,6 @@ numbers and booleans as written, and rejects lists, objects and null. --from-dir
 Thumbs.db. A text file must be UTF-8 or have a byte-order mark, because guessing the encoding could change a password.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import sys

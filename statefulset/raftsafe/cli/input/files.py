@@ -4,8 +4,6 @@ A value is never taken from the command line, where the shell's history and ever
 quote nothing that could be a misplaced value, including file names.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path

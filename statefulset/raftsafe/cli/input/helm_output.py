@@ -1,7 +1,5 @@
 """Takes the manifests out of what `helm upgrade --dry-run` prints, as text, JSON or YAML. No error quotes it. Pure."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import re

@@ -2,8 +2,6 @@
 message quotes a name or value.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

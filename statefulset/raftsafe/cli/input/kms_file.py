@@ -1,7 +1,5 @@
 """Reads the file of `safe install --kms`. install/kms_plugin.py validates its content."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -4,8 +4,6 @@ Secrets that belong to the cluster are skipped with a note. Annotations are neve
 apply` contains the values.
 """
 
-from __future__ import annotations
-
 import base64
 import itertools
 from collections.abc import Collection, Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Reads the Kubernetes manifests of `safe doctor -f`. No error quotes them, and no body holds a Secret's values."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import functools

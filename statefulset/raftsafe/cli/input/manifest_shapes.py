@@ -1,7 +1,5 @@
 """Validates the fields of a manifest that `safe doctor -f` reads, and adds the API server's defaults. Pure."""
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Iterator

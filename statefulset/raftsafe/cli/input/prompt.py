@@ -4,8 +4,6 @@ In canonical mode a terminal keeps 4095 bytes of a line on Linux and 1023 on mac
 prompt therefore turns that mode off, and handles the keys for erasing and for end of input itself.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

@@ -8,8 +8,6 @@ Besides RFC 3339, a time can be written as `2027-01-31 13:00:00 +0100 CET`, `Sun
 31 12:00:00 UTC 2027`, `Jan 31, 2027 12:00 UTC` or `Jan 31 12:00:00 2027 GMT`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable

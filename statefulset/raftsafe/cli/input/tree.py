@@ -7,8 +7,6 @@ In a PyYAML event, `style` is a scalar's quote or block indicator, and is empty 
 lines from 0. `saved_text` names characters that are invisible or that look like a space or a quote.
 """
 
-from __future__ import annotations
-
 import difflib
 import json
 import re

@@ -1,7 +1,5 @@
 """Reads what runs in the cluster, for `safe move`. All functions raise ClientError."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

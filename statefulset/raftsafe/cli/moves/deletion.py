@@ -3,8 +3,6 @@
 An *obstacle* is a sentence that says why not, and what to do about it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ The launcher sets a container's variables, and then runs its command. A containe
 entrypoint, which is not in the pod's spec. So the webhook must learn it from this annotation.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Checks the words of the user's `helm upgrade`, and derives the commands to run and to print. Pure."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

@@ -5,8 +5,6 @@ of values could be complete. So only text that is known to be something else is 
 chart, and the messages that stand in the chart's templates.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads the templates of a chart on this computer. Helm does not print them when it fails."""
 
-from __future__ import annotations
-
 import contextlib
 import tarfile
 import zlib

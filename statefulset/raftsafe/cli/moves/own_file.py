@@ -3,8 +3,6 @@
 The first release takes the requested file, such as raftsafe.yaml. Each other gets raftsafe.NAMESPACE.RELEASE.yaml.
 """
 
-from __future__ import annotations
-
 import glob
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Decides which annotations `safe move` adds to a release's values, and renders the chart to verify them. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Runs the user's programs for `safe move`: Helm, only as a dry run, and whichever can read an image."""
 
-from __future__ import annotations
-
 import functools
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Reads what an image runs on each platform, with crane, skopeo or Docker."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A release, as a dry run of `helm upgrade` has rendered it. Pure."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """What the user wants to move to the store. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Copies a secret's values between Kubernetes and the store, for `safe move`. All methods raise ClientError."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -4,8 +4,6 @@ Helm has no standard for this: `podAnnotations` is only a convention, and a temp
 put a different marker into each likely setting, render the chart, and see where the markers appear.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 A template can use a setting for anything. For example, it may drop its default annotations once the setting has any.
 """
 
-from __future__ import annotations
-
 from raftsafe.cli.moves.release import Release, Render
 from raftsafe.cli.moves.values_file import LeafPath
 from raftsafe.control.injector.annotations import PREFIX

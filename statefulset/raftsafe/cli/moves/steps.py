@@ -1,7 +1,5 @@
 """The steps of a move and of a move back. Whatever can refuse comes first, and each write can be repeated."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace

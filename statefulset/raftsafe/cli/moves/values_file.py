@@ -1,7 +1,5 @@
 """Reads and edits a file of Helm values. The user's other values, comments and layout stay."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import textwrap

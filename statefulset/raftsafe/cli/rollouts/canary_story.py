@@ -7,8 +7,6 @@ The lines go to standard error. A finished canary is `passed` until the store no
 `ended` after that, or while that node does not respond.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ The command gets the names of the first pods, and never the value. Only its own 
 it from giving a result leaves the canary paused. Every function raises ClientError to end `safe`.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import NoReturn

@@ -1,7 +1,5 @@
 """Runs the shell command of `safe rollout resume --check`, and tells its verdict from a failure to give one."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

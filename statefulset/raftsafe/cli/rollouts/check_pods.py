@@ -1,7 +1,5 @@
 """Follows a paused canary for `safe rollout resume --check`, and checks each pod as soon as it uses the value."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Final

@@ -7,8 +7,6 @@ group can ask for a password, and `safe` must get a Ctrl-C too, or it would take
 check's programs are then recognized by a variable that they inherit.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -4,8 +4,6 @@ A result counts only if the store still offers the same pod afterwards. A pod th
 deletion has removed meanwhile says nothing about the value, so its successor is checked. Times are monotonic seconds.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass

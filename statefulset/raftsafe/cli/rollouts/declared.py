@@ -3,8 +3,6 @@
 Nothing is checked if the store is not reached through the API server, or if the user may not read the SafeSecret.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Words what a canary's held pods wait for, across the polls of `safe rollout status --wait`. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftsafe.client.merge import Rollout, few_pods, full_name

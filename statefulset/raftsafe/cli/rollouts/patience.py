@@ -1,7 +1,5 @@
 """Decides for how long `safe rollout status --wait` follows a canary or a restart if it has no --timeout. Pure."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:

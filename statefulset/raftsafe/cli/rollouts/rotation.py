@@ -3,8 +3,6 @@
 That step only adds FIELD.next, which says nothing about the new value. The next step makes the value current.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftsafe.client import rotations

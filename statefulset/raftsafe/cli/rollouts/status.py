@@ -1,7 +1,5 @@
 """Prints the state of a rollout, with its warnings and hints. commands/rollout.py explains the terms."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Words the line with which `safe rollout status` summarizes a rollout. Pure."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftsafe.client import canaries

@@ -3,8 +3,6 @@
 commands/rollout.py explains the terms.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 

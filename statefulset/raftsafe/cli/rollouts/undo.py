@@ -1,7 +1,5 @@
 """Words why a canary was undone, for `safe rollout status`. Pure."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from typing import Final

@@ -4,8 +4,6 @@ Python opens every descriptor with close-on-exec, so the program gets the caller
 limit of 0 for core dumps, because a dump would put its variables on a disk.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

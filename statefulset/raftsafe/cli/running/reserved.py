@@ -6,8 +6,6 @@ usual endings of such names. A false match only makes the user name a field.
 A pod has a shorter list, in sidecar/render/formats.py. That one cannot grow, because running pods would lose variables.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

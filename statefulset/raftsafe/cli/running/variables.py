@@ -7,8 +7,6 @@ Without -n, the first secret's namespace takes the place of the pod's. The varia
 value must be UTF-8 without NUL bytes, and shorter than 128 KiB.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

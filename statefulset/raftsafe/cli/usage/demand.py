@@ -4,8 +4,6 @@ A secret that is called unused gets deleted, so every doubt counts as a use. For
 it names even if the grant or `raftsafe.io/inject` is missing.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping

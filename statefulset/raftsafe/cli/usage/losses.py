@@ -1,7 +1,5 @@
 """Names what loses a secret when it is deleted or purged: the uses that keep it out of `safe list --unused`."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A pod without `raftsafe.io/secrets` uses every secret that it is granted. Delete
 with an applier are never listed.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field

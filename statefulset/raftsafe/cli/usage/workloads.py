@@ -1,7 +1,5 @@
 """Lists the pods and workloads that may use secrets, and records which lists could not be read."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field

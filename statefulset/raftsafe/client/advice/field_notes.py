@@ -4,8 +4,6 @@ A put finds its changed fields by their sizes, so a new value of the same length
 `--field` or a patch names always counts as changed.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
 

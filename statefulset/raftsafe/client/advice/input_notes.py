@@ -1,7 +1,5 @@
 """Decides what looks like a mistake in the values and patterns of a write, or of `safe seal`. Pure."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Finds the name that a user probably meant. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

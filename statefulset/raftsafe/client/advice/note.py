@@ -1,7 +1,5 @@
 """One warning about a write, and the reasons that several rules share. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, Literal
 

@@ -1,7 +1,5 @@
 """Decides the warnings about a write's grants, applier, rotation and validity window. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Describes the changes that end a login while an applier takes it over, or while a team gives rotation up. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Puts the name that was probably meant before a remedy that would make a typo permanent. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from raftsafe.client.advice.near_misses import near_miss

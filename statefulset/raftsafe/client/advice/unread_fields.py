@@ -1,7 +1,5 @@
 """Words which fields of a write no pod reads, and which field was probably meant. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds the workloads that replace Kubernetes Secrets, and get secrets that they never asked for. Performs no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Leads to `always_canary` where a workload has `hold=yes`, which protects it only during a canary. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Decides from a namespace's objects which workloads miss a write, and which grants reach none. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """A write of a secret, with the facts that the rules about it share. Pure."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping, Sequence
 from typing import Final

@@ -5,8 +5,6 @@ This module says which rules apply, and in which order. No rule refuses a write,
 writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -12,8 +12,6 @@ and it is `accounted` once its pods have been compared with a full list from Kub
 some fields changed.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final

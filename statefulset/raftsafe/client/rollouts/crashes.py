@@ -8,8 +8,6 @@ The version is not blamed if an image or a command changed too, if the container
 has run with the version for much longer.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Finds the pods that are *cut off*: they run, but their sidecar is connected to no store node."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 It combines what sidecars report (a `Standing`) with what Kubernetes shows (a `Consumer`). Either may be missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 

@@ -4,8 +4,6 @@ The leader chooses the held workload a second or two after the write, and then k
 then, a workload can still be scaled down or paused, which no prediction could foresee.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import time

@@ -6,8 +6,6 @@ A pod's `machine` is its Kubernetes node, and it is `abandoned` if its status sh
 replaces the namespace of a pod that the caller may not see.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections.abc import Callable, Iterable, Iterator, Sequence

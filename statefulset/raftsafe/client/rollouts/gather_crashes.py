@@ -1,7 +1,5 @@
 """Gathers what crashes.py and hung_pods.py decide on. What cannot be read is no evidence, so nothing here raises."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import time

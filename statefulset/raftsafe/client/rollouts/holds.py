@@ -1,7 +1,5 @@
 """Names the workloads in which `hold=yes` cannot keep requests away from a wrong value. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

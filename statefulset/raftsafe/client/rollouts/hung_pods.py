@@ -4,8 +4,6 @@ An undo restores their files, but an application that neither exits nor reloads 
 only pods with `notify: restart`.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Only a user who may read a secret can compare its versions. For any other, a field of the same size is *perhaps* kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 

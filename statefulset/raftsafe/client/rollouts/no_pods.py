@@ -3,8 +3,6 @@
 It is if no pod should have the secret: nobody is granted it, or nothing is deployed that asks for it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 

@@ -7,8 +7,6 @@ In a sidecar's report (*receipt*), `notify_check` says why a signal would not re
 the error of a notification that was really attempted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

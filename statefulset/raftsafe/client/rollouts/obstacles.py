@@ -3,8 +3,6 @@
 This needs a kubeconfig. What the user may not read is left out, so nothing here raises.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator

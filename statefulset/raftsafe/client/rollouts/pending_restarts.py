@@ -4,8 +4,6 @@ A pod with `notify: restart` has a new version in its files long before its appl
 such a pod unless Kubernetes shows that safe-control will not replace it. A *consumer* is a pod as Kubernetes has it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Predicts the role of each workload in a canary, with the function that the leader acts on. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from raftsafe.client.merge import Rollout, full_name

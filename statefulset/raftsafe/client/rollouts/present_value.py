@@ -4,8 +4,6 @@ A failing `verify` in a Ready pod is no outage. The check may be broken, and the
 Kubernetes' readiness can justify the advice to skip a canary.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

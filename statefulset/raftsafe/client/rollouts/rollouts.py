@@ -8,8 +8,6 @@ minutes counts as stranded, unless the store finds that it is cut off. There is 
 restarted. The rollout is then incomplete, and `unaccounted` in --json names the member.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Names the workloads whose probes can act later than a canary waits for them. Does no I/O."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 

@@ -12,8 +12,6 @@ The result cannot account for a pod in `init` mode that started more than a day 
 store node that served it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final

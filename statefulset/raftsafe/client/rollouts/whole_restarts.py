@@ -1,7 +1,5 @@
 """Names the workloads that a canary restarts without trying the value in one of their pods first. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -13,8 +13,6 @@ The kubelet replaces a rejected token within ten minutes. A new pod gets one at 
 faster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -2,8 +2,6 @@
 namespace, so each namespace with injected pods gets a copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

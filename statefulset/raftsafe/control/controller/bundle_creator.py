@@ -3,8 +3,6 @@
 Only the controller updates a bundle (tasks.py). It also creates one that could not be created here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -7,8 +7,6 @@ with a higher count.
 A *pass* is one run of the periodic check that finds troubles.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 from collections import Counter

@@ -1,7 +1,5 @@
 """Keeps a failure with one team's object from ending a task that serves all teams."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import time

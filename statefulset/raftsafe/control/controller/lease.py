@@ -4,8 +4,6 @@ The package decides each round, but its loop is not used. That loop cannot be st
 a connection error, and lets a leader keep working for as long as a request hangs.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import time

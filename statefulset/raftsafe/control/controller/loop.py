@@ -3,8 +3,6 @@
 Every task is idempotent, so a restart or a brief overlap of two workers does no harm.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import threading

@@ -3,8 +3,6 @@
 Restarts have their own (restarting/api.py).
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Hashable, Iterable, Mapping

@@ -4,8 +4,6 @@ Every replica serves the webhook and watches for unreachable members; the one th
 controller. A failed task or an unreachable API server does not take the webhook down.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

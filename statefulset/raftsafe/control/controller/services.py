@@ -1,7 +1,5 @@
 """Recreates a deleted Service of the store, without which pods are denied or wait. It never changes one that exists."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Mapping

@@ -8,8 +8,6 @@ The init container `safe-control identity` reads SAFE_DATA_DIR, SAFE_IDENTITY_DI
 instead, which mean the same as for a node.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Each operation takes logarithmic time, because every watch starts by queuing all its objects.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import math

@@ -7,8 +7,6 @@ A *CA bundle* is the ConfigMap with the store's CA that injected pods mount. A c
 `namespace in self._webhooks` is true if this one serves the namespace.
 """
 
-from __future__ import annotations
-
 import enum
 import itertools
 import logging

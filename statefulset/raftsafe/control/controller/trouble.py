@@ -6,8 +6,6 @@ denied. A sidecar is reported as disconnected only if every store node has respo
 A *verdict* is the store's answer to whether a service account receives a secret, and why not.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final

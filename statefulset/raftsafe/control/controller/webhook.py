@@ -28,8 +28,6 @@ configuration itself, so Helm and server-side apply report a conflict if another
 leaves the default configuration of a store in any other namespace.
 """
 
-from __future__ import annotations
-
 import base64
 import functools
 import logging

@@ -5,8 +5,6 @@ created if there is evidence of an earlier one in any of three places: the Secre
 records its ID, or the pod's own volume.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Final
 

@@ -3,8 +3,6 @@
 Only `safe-node` knows the format of these files, so it is run as a subprocess to create and validate them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

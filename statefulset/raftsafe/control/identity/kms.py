@@ -1,7 +1,5 @@
 """Encrypts and decrypts the identity Secret's data through `safe-node`, which calls the KMS plugin."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Mapping

@@ -7,8 +7,6 @@ the pod's status shows the failure.
 The identity is kept in a Secret, which a key management service (KMS) may encrypt.
 """
 
-from __future__ import annotations
-
 import logging
 import resource
 import time

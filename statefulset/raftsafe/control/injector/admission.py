@@ -8,8 +8,6 @@ A pod may also have the annotations of HashiCorp Vault's agent injector, which a
 https://kubernetes.io/docs/reference/access-authn-authz/extensible-admission-controllers/
 """
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json

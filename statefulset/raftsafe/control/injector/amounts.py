@@ -4,8 +4,6 @@
 millicores or bytes.
 """
 
-from __future__ import annotations
-
 import functools
 import math
 from collections.abc import Mapping

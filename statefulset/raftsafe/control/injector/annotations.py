@@ -11,8 +11,6 @@ Values are literal: `$$` and `$(NAME)` are not expanded. Commas, spaces or line 
 that of the first container, as on OpenShift.
 """
 
-from __future__ import annotations
-
 import difflib
 import functools
 import math

@@ -8,8 +8,6 @@ https://velero.io/docs/main/file-system-backup/
 K8up and VolSync do not copy memory volumes, according to the source code of K8up and the manual of VolSync.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -6,8 +6,6 @@ are warnings.
 patch.py describes the sidecar's modes. A pod's *targets* are the containers that get the files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ The *launcher* (install/images/safe-env.c) sets variables from the sidecar's fil
 No registry is asked for an image's command: that would need its credentials, mirrors and CA.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftsafe.control.injector import pods

@@ -5,8 +5,6 @@ web=/run.sh; worker=["/bin/worker", "--queue", "a;b"]     for these containers
 web=["/docker-entrypoint.sh"] ["nginx"]                   the image's Entrypoint and Cmd, either of which may be null
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -4,8 +4,6 @@ An init container that has not exited holds a pod back on every version of Kuber
 a probe or a hook of the sidecar. docs/internals/delivery.md compares the alternatives.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Mapping
 from fractions import Fraction

@@ -9,8 +9,6 @@ sidecar does, until the probe runs again. So does a restart of the kubelet up to
 held pod Ready for a few seconds. After either restart, a pod is held only if it was held before.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 

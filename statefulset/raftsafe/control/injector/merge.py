@@ -11,8 +11,6 @@ Each of *Vault's files* is a rendered file. A secret's *own files* are those tha
 which Vault's files do not replace the own files.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

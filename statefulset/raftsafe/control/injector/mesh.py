@@ -10,8 +10,6 @@ https://istio.io/latest/docs/setup/additional-setup/cni/#compatibility-with-appl
 https://linkerd.io/2/reference/proxy-configuration/
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 

@@ -7,8 +7,6 @@ With `(referenced)`, a pod that refers to no secret gets no sidecar, or is denie
 user must name the secrets of a template that is not inline, or that reads them only under a condition.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -26,8 +26,6 @@ an emptyDir. The descheduler therefore skips the pod unless `podProtections.defa
 `PodsWithLocalStorage`, or `evictLocalStoragePods` is true. Cluster Autoscaler and Karpenter need no setting.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final

@@ -10,8 +10,6 @@ the injector needs no access to them.
 A *source* is the mount through which one of the pod's containers sees such a file.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Reads containers, users and volumes from a pod's spec, and defines the names that injection adds. Pure."""
 
-from __future__ import annotations
-
 import itertools
 import posixpath
 import re

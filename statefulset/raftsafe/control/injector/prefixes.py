@@ -1,7 +1,5 @@
 """Finds texts by their beginnings, without comparing each with all others. Pure."""
 
-from __future__ import annotations
-
 import bisect
 from collections.abc import Iterable, Iterator
 

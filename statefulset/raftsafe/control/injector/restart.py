@@ -1,7 +1,5 @@
 """Recognizes pods that ask for a restart of their workload after a change (`raftsafe.io/notify: restart`). Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

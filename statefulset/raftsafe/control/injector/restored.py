@@ -4,8 +4,6 @@ The copy keeps its sidecar, which may be of any release. Its settings name the n
 and Velero may fill its memory volumes with the original's files.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Final

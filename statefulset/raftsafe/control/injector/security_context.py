@@ -5,8 +5,6 @@ it cannot keep the sidecar from working or change who can read a file. A seccomp
 for an application could do the first, and an application's user the second.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

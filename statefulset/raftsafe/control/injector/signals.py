@@ -4,8 +4,6 @@ The sidecar has to see the process and, because it has no capabilities, run as t
 default AppArmor profile also lets it signal only processes that have the same profile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -9,8 +9,6 @@ A template's file must exist before any container starts, which rules out an emp
 custom sidecar image can contain templates under /opt/raftsafe.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 

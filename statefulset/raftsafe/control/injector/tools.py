@@ -4,8 +4,6 @@ A tool that only adds references to the pod needs no warning, because those are 
 Datadog's `%%env_NAME%%`, which is a variable of the agent.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import json
 import posixpath

@@ -13,8 +13,6 @@ of the container's spec. A wildcard from another namespace skips names that are 
 A container reads the values at each start. It cannot start if a value is not text, or exceeds Linux's limit of 128 KiB.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -25,8 +25,6 @@ Go template gets JSON if `agent-inject-secret-*` names its secret, and is otherw
 skips a pod that was injected here. A pod can use both if `raftsafe.io/path` is outside /vault/secrets.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

@@ -7,8 +7,6 @@ A `header=` replaces the probe's header of that name. With `hostNetwork`, either
 the Kubernetes node.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

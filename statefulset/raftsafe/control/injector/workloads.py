@@ -5,8 +5,6 @@ change it before any webhook is called. This module repeats the changes that aff
 webhooks add.
 """
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final

@@ -3,8 +3,6 @@
 A chaos run kills store nodes while writers keep updating secrets, and checks what the pods' files contain.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 from typing import Final

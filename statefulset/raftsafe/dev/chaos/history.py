@@ -3,8 +3,6 @@
 A write that got no response may have been applied once, or not at all.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Mapping
 

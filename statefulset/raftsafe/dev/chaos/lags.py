@@ -3,8 +3,6 @@
 The lag of a write ends when a pod has that write or a newer one, because nobody needs a value that was replaced.
 """
 
-from __future__ import annotations
-
 import bisect
 import dataclasses
 import itertools

@@ -7,8 +7,6 @@ To a node, bytes that a relay holds back look like dropped packets: they arrive 
 first. This needs no privileges, and sidecars and clients can still reach every node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -3,8 +3,6 @@
 Writer threads keep updating secrets, and one reader process keeps checking the files of all simulated pods.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 import os

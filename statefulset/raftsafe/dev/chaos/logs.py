@@ -5,8 +5,6 @@ A violation is a file that is missing, incomplete, mixed with another write, or 
 A log is read repeatedly from its start while the run continues, so its last line may be incomplete.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Iterable, Mapping, Sequence

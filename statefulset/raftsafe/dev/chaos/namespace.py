@@ -4,8 +4,6 @@ Every object has a label with the run's unique mark. An object with the same nam
 changed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Generate file contents from which a reader can verify the file's name, the write number and completeness. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 import zlib
 from typing import Final

@@ -3,8 +3,6 @@
 They are checked before the run starts, because a run that is denied halfway may leave objects behind.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator
 from typing import Any, Final, Literal

@@ -8,8 +8,6 @@ The terms duration, interval, force, percentage and sequence are those of the po
 https://litmuschaos.github.io/litmus/experiments/categories/pods/pod-delete/
 """
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 from collections.abc import Iterator, Sequence

@@ -7,8 +7,6 @@ complete write. A secret is mixed if its fields come from different writes, and 
 A read that was so slow that the sidecar may have removed its directory meanwhile is discarded, and counted.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import Final, Literal

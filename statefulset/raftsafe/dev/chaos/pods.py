@@ -9,8 +9,6 @@ Each deletion names the pod's UID, so that a retried request cannot delete its r
 writer's clock.
 """
 
-from __future__ import annotations
-
 import functools
 import time
 from collections.abc import Callable, Iterator

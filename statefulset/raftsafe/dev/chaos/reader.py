@@ -12,8 +12,6 @@ The time of an update is the change time of the `..data` link, which the sidecar
 kernel tick (at most 10 ms early), whenever the sweep notices it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

@@ -4,8 +4,6 @@ The HTML loads nothing and has no script. Horizontal positions are percentages, 
 shrinking its text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from html import escape
 from typing import Final

@@ -6,8 +6,6 @@ the run: its mark.
 They need only the node's image, and only the permission to write the secrets of their own namespace.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from typing import Any, Final

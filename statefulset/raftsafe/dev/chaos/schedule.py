@@ -4,8 +4,6 @@ Kills that would fall after the end of the run, because earlier recoveries were 
 them.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Identify the store whose pods a chaos run deletes, and refuse a run that would lose its data. Pure."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable
 from typing import Final

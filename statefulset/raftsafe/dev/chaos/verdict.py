@@ -3,8 +3,6 @@
 A run with too few writes, reads or kills does not pass.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final

@@ -12,8 +12,6 @@ a JSON line for logs.py. After the last line it keeps running for a while, becau
 A write without a response may have been applied. The next write gets the next number, so the files show which it was.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import json

@@ -3,8 +3,6 @@
 Every value that a step writes must be registered with plant(), because the last step searches the disk for all of them.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import time

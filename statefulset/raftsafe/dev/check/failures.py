@@ -5,8 +5,6 @@ A stale node still delivers the values that it knows to be committed, and its si
 The steps print the times that they measure, and assert none.
 """
 
-from __future__ import annotations
-
 import os
 import time
 

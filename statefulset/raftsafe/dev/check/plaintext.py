@@ -5,8 +5,6 @@ A value is planted when a step registers it for this search.
 The search must first find a value that is planted for it, so that a broken search cannot pass.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """Step f: verify that each kind of wrong credential is refused with its own error code."""
 
-from __future__ import annotations
-
 import dataclasses
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Run the steps of `safe dev --check`, and report the results. The first failure ends the check."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

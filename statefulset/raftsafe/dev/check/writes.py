@@ -3,8 +3,6 @@
 The timed writes use an open connection, so that the start of a process is not measured.
 """
 
-from __future__ import annotations
-
 import json
 import statistics
 from typing import Final

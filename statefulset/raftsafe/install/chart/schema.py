@@ -1,7 +1,5 @@
 """The chart's values.schema.json. Unknown keys are rejected; the API server validates what is passed through to it."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -9,8 +9,6 @@ Wherever a variant differs from the baseline, the template gets the choice's Hel
 Values that only the chart has, such as tolerations, are merged in by _helpers.tpl when Helm renders.
 """
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import difflib

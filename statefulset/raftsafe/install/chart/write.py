@@ -1,7 +1,5 @@
 """Writes the chart: templates, values with their schema, and what Helm shows after an installation."""
 
-from __future__ import annotations
-
 import json
 import string
 from pathlib import Path

@@ -9,8 +9,6 @@ steps, by default all three:
 exit codes: 0 done; 1 a step failed; 2 wrong usage
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -1,7 +1,5 @@
 """The commit that is released. Nothing that is not committed becomes part of a release."""
 
-from __future__ import annotations
-
 import dataclasses
 import tomllib
 from pathlib import Path

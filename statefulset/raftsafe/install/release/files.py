@@ -1,7 +1,5 @@
 """The step `package`: write the wheel, the chart and install.yaml, which name the images by digest."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """The step `images`: build the images and their SBOMs for this host's architecture."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 from pathlib import Path

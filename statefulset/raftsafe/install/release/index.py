@@ -3,8 +3,6 @@
 This needs no registry, so the digests are known before anything is published.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

@@ -7,8 +7,6 @@ indexes/NAME/                the images of all architectures under one index, as
 files/                       what users download
 """
 
-from __future__ import annotations
-
 import dataclasses
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The step `publish`: push the images, the chart and the files, and sign them. It can be repeated after a failure."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

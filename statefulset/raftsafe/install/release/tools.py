@@ -1,7 +1,5 @@
 """Run the programs that a release needs."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """One HTTP/1.1 client connection over any stream. h11 parses and encodes; nothing is retried or redirected here."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket

@@ -1,7 +1,5 @@
 """Byte streams: TCP, and TLS over a stream that is not a socket (a port-forward, or the TLS of a proxy)."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Changes the value of a row: as a canary, or for the twin by changing its Secret and restarting its workloads."""
 
-from __future__ import annotations
-
 import json
 import time
 from typing import Final

@@ -1,7 +1,5 @@
 """The workloads of a row. A twin's differ only in that they lack raftsafe's annotations."""
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import tempfile

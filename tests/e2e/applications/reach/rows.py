@@ -1,7 +1,5 @@
 """The rows of the table, what is measured in each, and the rule that the measurements must meet. Pure."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import re

@@ -1,7 +1,5 @@
 """A namespace with the workloads of one row, and the measurement of what happens to them."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import secrets

@@ -10,8 +10,6 @@ Each row and each twin has its own namespace. They run concurrently, because mos
 - A right value passes without a failed request, and with at most one extra restart in each workload.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 import time

@@ -1,7 +1,5 @@
 """Searches for applications that an applier locks out: python -m tests.model.exhaustive.logins [--depth N] [--state TEXT]."""
 
-from __future__ import annotations
-
 import argparse
 import concurrent.futures
 import gc

@@ -1,7 +1,5 @@
 """What users type and what happens to pods. Each event records in the ledger what the manual lets its user expect."""
 
-from __future__ import annotations
-
 import base64
 import functools
 import json

@@ -1,7 +1,5 @@
 """The invariants of a world at rest. Those that must hold at every moment are in world.py."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 

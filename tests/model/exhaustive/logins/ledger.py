@@ -1,7 +1,5 @@
 """The user's requests and the responses to them. The invariants compare the database and the pods with this."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from .pods import Login

@@ -1,7 +1,5 @@
 """A store of one member in this process: the real handlers, hub and leader's drivers, without sockets or timers."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import functools

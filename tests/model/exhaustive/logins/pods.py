@@ -1,7 +1,5 @@
 """Pods: the sidecar's real inventory on a stream from the hub, and an application that logs in with what it loaded."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import NamedTuple

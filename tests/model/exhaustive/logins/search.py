@@ -1,7 +1,5 @@
 """Runs every sequence of events up to a depth, shortest first, and continues from each distinct state once."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

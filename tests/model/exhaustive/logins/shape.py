@@ -1,7 +1,5 @@
 """Describes a world without its random values and exact times, so that equal states are explored once."""
 
-from __future__ import annotations
-
 import msgspec
 
 from .pods import SLOTS, Fields, Login, login_of

@@ -1,7 +1,5 @@
 """Runs the real `safe` in this process. Its requests go straight to a member's handlers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

@@ -1,7 +1,5 @@
 """The first level of the search for lockouts, and longer sequences that once violated an invariant."""
 
-from __future__ import annotations
-
 import json
 import re
 

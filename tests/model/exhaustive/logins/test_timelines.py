@@ -1,7 +1,5 @@
 """Runs the tables of events in docs/internals/delivery.md and some more, and compares every cell."""
 
-from __future__ import annotations
-
 import re
 import string
 from pathlib import Path

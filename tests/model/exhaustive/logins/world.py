@@ -1,7 +1,5 @@
 """A store, a database, its applier and applications. `settle` lets them act, and checks the logins after each act."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import dataclasses

@@ -1,7 +1,5 @@
 """A reader always sees one complete generation of files, in any history that is interrupted at any point."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

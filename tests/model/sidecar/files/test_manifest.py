@@ -1,7 +1,5 @@
 """A manifest survives a round trip. Any other bytes count as no manifest, and never raise an exception."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

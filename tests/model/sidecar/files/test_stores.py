@@ -4,8 +4,6 @@ Once a store's set of secrets is written, each has that store's value regardless
 withdrew are gone, and any other file is known to come from an earlier store.
 """
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 

@@ -1,7 +1,5 @@
 """A file of all secrets is rendered with the pod's own values unchanged, whatever other namespaces grant."""
 
-from __future__ import annotations
-
 import json
 import random
 

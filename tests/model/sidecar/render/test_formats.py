@@ -1,7 +1,5 @@
 """Any value in any format: real parsers read back exactly what was put in."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

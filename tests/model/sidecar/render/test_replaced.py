@@ -1,7 +1,5 @@
 """Keys come, change and go, and the sidecar restarts. Containers find the current values, and never a removed key."""
 
-from __future__ import annotations
-
 import errno
 import os
 import random

@@ -1,7 +1,5 @@
 """For any value in a template, each filter's output parses back to that value, or the value is rejected."""
 
-from __future__ import annotations
-
 import base64
 import json
 import shlex

@@ -1,7 +1,5 @@
 """Any chunking gives the same frames, and invalid bytes raise only ProtocolError."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """Every message survives a round trip, and any other body raises only ProtocolError."""
 
-from __future__ import annotations
-
 import contextlib
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """For any order and chunking of messages, both ends agree on what is allowed, and neither crashes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from hypothesis import given

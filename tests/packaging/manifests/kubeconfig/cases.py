@@ -1,7 +1,5 @@
 """The cases. Each is a function that arranges a Scene. Every address in them is a mock server on loopback."""
 
-from __future__ import annotations
-
 import json
 
 import yaml

@@ -1,7 +1,5 @@
 """The files and environment of one case, and what each client does in them."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json

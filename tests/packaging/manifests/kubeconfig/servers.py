@@ -1,7 +1,5 @@
 """Mock servers on loopback that record what a client sends: an API server, a proxy and an identity provider."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import http.server

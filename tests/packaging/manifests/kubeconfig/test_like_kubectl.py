@@ -3,8 +3,6 @@
 The clients run in this process. A few cases also run `safe list` as a process; RAFTSAFE_EVERY_CASE=1 does that for all.
 """
 
-from __future__ import annotations
-
 import os
 import re
 

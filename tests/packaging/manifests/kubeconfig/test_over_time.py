@@ -1,7 +1,5 @@
 """Credentials over several requests and processes, which one kubectl command does not show."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

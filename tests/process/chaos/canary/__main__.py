@@ -10,8 +10,6 @@ of those pods starts with a bad value, or if more than one is unavailable at a t
 That Deployment is simulated, around real sidecars and the restart logic of safe-control.
 """
 
-from __future__ import annotations
-
 import argparse
 import functools
 import itertools

@@ -1,7 +1,5 @@
 """The pods of a canary run: real sidecars, applications that detect a bad value, and a reader of all files."""
 
-from __future__ import annotations
-
 import collections
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

@@ -4,8 +4,6 @@ The sidecars and safe-control's restarts are real. This module plays the workloa
 records the write with which each application starts.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import threading

@@ -6,8 +6,6 @@ write does not arrive, if a stream reconnects later than docs/reference/promises
 for a verdict. Exit code 3 without root, which it needs for its own network namespace and iptables.
 """
 
-from __future__ import annotations
-
 import argparse
 import functools
 import json

@@ -3,8 +3,6 @@
 The seed chooses the order of nodes and the length of each phase.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import functools

@@ -4,8 +4,6 @@ Each link has its own address: sidecars dial node i at 127.20.0.1+i, and node j 
 Administrators use its port. The firewall rules exist only in the test's own network namespace.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

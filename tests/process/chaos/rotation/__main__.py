@@ -5,8 +5,6 @@ It runs with overlap and then without. Exit code 1 if a message is rejected with
 it. Every fifth sidecar is from 0.2.0, if the Git history has that release.
 """
 
-from __future__ import annotations
-
 import argparse
 import functools
 import itertools

@@ -4,8 +4,6 @@ Python imports this at startup if its folder is in PYTHONPATH. On SIGRTMIN, the 
 file that SOAK_COUNTS_FILE names.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

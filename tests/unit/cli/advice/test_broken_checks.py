@@ -1,7 +1,5 @@
 """What users are told about a check that fails with the present value, in pods that are Ready."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

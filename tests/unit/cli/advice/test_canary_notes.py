@@ -1,7 +1,5 @@
 """What `safe put --canary` and `safe apply` say about the pods that are to try a value."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

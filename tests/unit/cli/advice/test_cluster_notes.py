@@ -1,7 +1,5 @@
 """What `safe` and its doctor say about SafeSecrets and pods, with a real admin API behind an in-memory API server."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

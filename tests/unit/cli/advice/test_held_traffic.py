@@ -1,7 +1,5 @@
 """A put names what sends work to a held pod, as far as the user can see it."""
 
-from __future__ import annotations
-
 import pytest
 
 from ..in_cluster import api, safe

@@ -1,7 +1,5 @@
 """What a write with a canary says about workloads with `hold=yes`."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

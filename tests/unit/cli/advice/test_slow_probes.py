@@ -1,7 +1,5 @@
 """Each write with a canary says when probes can act later than it waits, and nothing calls the value proved."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """What `safe` and a SafeSecret say before a takeover, a rotation or a revocation ends a login."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

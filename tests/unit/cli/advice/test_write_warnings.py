@@ -1,7 +1,5 @@
 """What `safe` says about a write that reaches no application, because of a mistyped name or an ignored input."""
 
-from __future__ import annotations
-
 import functools
 import json
 

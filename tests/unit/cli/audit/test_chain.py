@@ -1,7 +1,5 @@
 """Verifying a real node's audit chain detects every kind of tampering."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import random

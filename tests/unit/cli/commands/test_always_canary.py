@@ -1,7 +1,5 @@
 """--always-canary and --no-canary, and the warning that leads to them."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

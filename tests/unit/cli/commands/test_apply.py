@@ -1,7 +1,5 @@
 """`safe apply` as a real process against a real HTTPS server."""
 
-from __future__ import annotations
-
 import base64
 import json
 

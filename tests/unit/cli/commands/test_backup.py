@@ -1,7 +1,5 @@
 """`safe backup` as a process: pipes in both directions, a node without a quorum, and signals."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """`safe put --canary` and `safe rollout`, against a real admin API."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """What `safe` prints about a certificate with another key, against a real admin API."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.cli.run import run

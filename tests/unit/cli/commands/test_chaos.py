@@ -1,7 +1,5 @@
 """`safe chaos` on the command line: what is refused before anything starts, and a whole short run of processes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

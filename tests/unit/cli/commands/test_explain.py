@@ -1,7 +1,5 @@
 """The output of `safe explain`. The store's tests cover the access decisions."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """What `safe` reports after revoking grants."""
 
-from __future__ import annotations
-
 import json
 
 from raftsafe.cli.commands.grants import classify_revocation

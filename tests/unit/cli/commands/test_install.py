@@ -1,7 +1,5 @@
 """The output of `safe install`, and its errors for invalid options."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

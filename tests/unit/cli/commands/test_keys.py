@@ -1,7 +1,5 @@
 """`safe keys` against a real admin API with fake keys."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """The command lines of `safe move` and `safe get -o secret`. tests/process/integrations/test_move.py moves releases."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

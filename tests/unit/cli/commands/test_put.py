@@ -1,7 +1,5 @@
 """How `safe put` parses its arguments, before it sends anything."""
 
-from __future__ import annotations
-
 import click
 import pytest
 

@@ -1,7 +1,5 @@
 """`safe put` against a real store: the sources of values, and the messages about them."""
 
-from __future__ import annotations
-
 import json
 import os
 

@@ -1,7 +1,5 @@
 """How one secret is described."""
 
-from __future__ import annotations
-
 import json
 
 from raftsafe.cli.commands.read import describe

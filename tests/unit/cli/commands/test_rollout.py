@@ -1,7 +1,5 @@
 """`safe rollout status` as a process against real admin APIs."""
 
-from __future__ import annotations
-
 import json
 import time
 

@@ -1,7 +1,5 @@
 """The options for generated fields against a real admin API, and what doctor and the controller report."""
 
-from __future__ import annotations
-
 import shlex
 from types import SimpleNamespace
 

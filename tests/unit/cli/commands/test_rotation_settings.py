@@ -1,7 +1,5 @@
 """Durations, patterns and rotation settings in commands and in doctor, against a real admin API."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """What a program finds that `safe run` has started."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

@@ -1,7 +1,5 @@
 """`safe seal` writes a manifest that a real store can read."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import yaml

@@ -1,7 +1,5 @@
 """`safe status` and `safe sidecars` against a real store."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

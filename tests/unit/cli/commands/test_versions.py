@@ -1,7 +1,5 @@
 """patch, history, rollback, reveal and the sources of put, as a real process against a real HTTPS server."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """Manifests of workloads, and the findings that `safe doctor -f` has for them."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 

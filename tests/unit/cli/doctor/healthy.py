@@ -1,7 +1,5 @@
 """The facts of a healthy installation, which each test changes in one respect."""
 
-from __future__ import annotations
-
 import datetime
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An in-memory API server in front of a real store of one node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Which differences count as manual edits."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

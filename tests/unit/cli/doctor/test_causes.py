@@ -1,7 +1,5 @@
 """The first finding names the cause when the cluster is in trouble, and nothing is blamed without evidence."""
 
-from __future__ import annotations
-
 import datetime
 import socket
 from typing import Any

@@ -1,7 +1,5 @@
 """Each check of `safe doctor` reports healthy, unhealthy or unknown, and never healthy without evidence."""
 
-from __future__ import annotations
-
 import dataclasses
 from types import SimpleNamespace
 from typing import Any

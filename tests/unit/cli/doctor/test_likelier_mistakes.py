@@ -1,7 +1,5 @@
 """A remedy names the likelier mistake before it creates anything or widens access."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.cli.doctor.finding import Finding

@@ -1,7 +1,5 @@
 """With `-n`, no fact shows another namespace because nobody thought of limiting it."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from raftsafe.cli.doctor import scope

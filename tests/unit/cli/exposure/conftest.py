@@ -1,7 +1,5 @@
 """Runs `safe audit exposure` on audit logs, without a store."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Writes audit logs line by line."""
 
-from __future__ import annotations
-
 import json
 
 from raftsafe.node.audit.chain import Chain

@@ -1,7 +1,5 @@
 """Both audit commands read the exports of log collectors completely, or refuse them and name the form to export."""
 
-from __future__ import annotations
-
 import csv
 import gzip
 import io

@@ -1,7 +1,5 @@
 """Audit lines are extracted from any wrapper format, and damaged ones are counted."""
 
-from __future__ import annotations
-
 import csv
 import gzip
 import io

@@ -1,7 +1,5 @@
 """Whether a value is still current, against a real admin API and its own audit lines."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Files that declare secrets: scalars are read as literal text, and errors never quote them."""
 
-from __future__ import annotations
-
 import base64
 import json
 

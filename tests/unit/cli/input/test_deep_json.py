@@ -1,7 +1,5 @@
 """Deeply nested JSON is refused alike by every version of Python, although their parsers' limits differ."""
 
-from __future__ import annotations
-
 import json
 import sys
 

@@ -1,7 +1,5 @@
 """Unambiguous .env syntax is accepted. The rest gets a warning or an error that does not quote it."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

@@ -1,7 +1,5 @@
 """Input files are read byte for byte, and errors never quote their content."""
 
-from __future__ import annotations
-
 import io
 import os
 from pathlib import Path

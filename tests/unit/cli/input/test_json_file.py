@@ -1,7 +1,5 @@
 """What --from-json accepts. Errors never quote the input."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

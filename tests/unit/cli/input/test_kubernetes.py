@@ -1,7 +1,5 @@
 """Importing Secrets from kubectl keeps every value, ignores annotations, and reports skipped system Secrets."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """Any value, name and field either survives a round trip or is rejected with the cause."""
 
-from __future__ import annotations
-
 import json
 import re
 

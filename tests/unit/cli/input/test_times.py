@@ -1,7 +1,5 @@
 """Which time formats are accepted. None depends on the local time zone."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.cli.input import times

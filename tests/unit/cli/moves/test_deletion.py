@@ -1,7 +1,5 @@
 """What keeps the Kubernetes Secret of a moved release from being deleted."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

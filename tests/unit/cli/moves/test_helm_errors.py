@@ -1,7 +1,5 @@
 """Helm's errors keep their cause, and lose their values."""
 
-from __future__ import annotations
-
 import base64
 import tarfile
 

@@ -1,7 +1,5 @@
 """Each release of a directory writes a values file of its own."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The planner of `safe move`. A function stands in for a chart; tests/process/integrations/test_move.py has Helm."""
 
-from __future__ import annotations
-
 import itertools
 import json
 

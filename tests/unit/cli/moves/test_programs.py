@@ -1,7 +1,5 @@
 """How `safe move` calls Helm and the readers of images. Scripts stand in for them, and PATH has nothing else."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

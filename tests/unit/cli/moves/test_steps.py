@@ -1,7 +1,5 @@
 """`safe move` with a real admin API, an in-memory API server, and a script in place of Helm."""
 
-from __future__ import annotations
-
 import base64
 import sys
 

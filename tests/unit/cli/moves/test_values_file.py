@@ -1,7 +1,5 @@
 """`safe move` edits its values file in place."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 from hypothesis import given

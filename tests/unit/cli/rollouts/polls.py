@@ -1,7 +1,5 @@
 """Builds the polls of a rollout, and runs `safe rollout status` over them with a simulated clock."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

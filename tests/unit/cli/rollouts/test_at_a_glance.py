@@ -1,7 +1,5 @@
 """The commonest outputs of `safe rollout status`, whole, with names of a realistic length."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """What `safe rollout status --wait` prints for the polls of a canary. The clock is simulated."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

@@ -1,7 +1,5 @@
 """Which pods `safe rollout resume --check` checks, and when a result counts. Each check ends at the time 10."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

@@ -1,7 +1,5 @@
 """What a user who may not list pods is told about a running pod whose sidecar is not connected."""
 
-from __future__ import annotations
-
 import json
 import time
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """`safe rollout` does not report success for the previous version of a SafeSecret."""
 
-from __future__ import annotations
-
 import threading
 import time
 from datetime import UTC, datetime

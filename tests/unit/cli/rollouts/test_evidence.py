@@ -1,7 +1,5 @@
 """What a user without a kubeconfig is told about workloads in which a wrong value could pass a canary."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

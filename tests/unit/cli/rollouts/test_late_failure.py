@@ -1,7 +1,5 @@
 """Pods crash after a change: what `safe doctor`, `safe rollout status` and the Event say about it."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

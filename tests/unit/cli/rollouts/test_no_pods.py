@@ -1,7 +1,5 @@
 """`safe rollout status` does not take the absence of pods for proof, unless none should have the secret."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

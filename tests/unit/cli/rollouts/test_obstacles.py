@@ -1,7 +1,5 @@
 """`safe rollout status` names what keeps a workload from getting new pods."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """How long `safe rollout status --wait` follows a canary, and what it shows meanwhile. The clock is simulated."""
 
-from __future__ import annotations
-
 import time
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """`safe rollout status` covers the restart of pods with `notify: restart`. The clock is simulated."""
 
-from __future__ import annotations
-
 import json
 import time
 from types import SimpleNamespace

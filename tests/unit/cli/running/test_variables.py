@@ -1,7 +1,5 @@
 """Which variables `safe run` sets, and which it refuses."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

@@ -1,7 +1,5 @@
 """`safe list --unused`, `safe delete` and `safe sidecars`, with a real admin API behind an in-memory API server."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

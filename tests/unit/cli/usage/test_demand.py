@@ -1,7 +1,5 @@
 """Every way in which a pod or a template asks for a secret counts as a use."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Each warning about a write, through `safe put`, `safe patch`, `safe apply` and a SafeSecret's Events."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json

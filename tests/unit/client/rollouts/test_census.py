@@ -1,7 +1,5 @@
 """Combining the store's receipts with the list of pods from Kubernetes."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.client import merge

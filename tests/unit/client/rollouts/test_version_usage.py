@@ -1,7 +1,5 @@
 """An older value may be removed only when everyone has confirmed that it is unused."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.client import merge

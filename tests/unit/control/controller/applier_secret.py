@@ -1,7 +1,5 @@
 """A SafeSecret that has an applier, and its reconciler, against a real admin API."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.control.controller.safesecrets.secrets import SecretReconciler

@@ -1,7 +1,5 @@
 """Runs safe-control as a real process with TLS, against an in-memory API server that enforces the manifests' RBAC."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

@@ -1,7 +1,5 @@
 """Runs safe-control as a real process with TLS."""
 
-from __future__ import annotations
-
 import functools
 import os
 import signal

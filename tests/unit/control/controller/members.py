@@ -1,7 +1,5 @@
 """A store's pods in the in-memory API server, and the reports of its members."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """Which failures count against a replica of safe-control. tests/process/integrations/test_control_access.py runs two."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.control.controller.api_access import SERVER_UNTRUSTED, TOKEN_REJECTED, ApiAccess

@@ -1,7 +1,5 @@
 """When Events are emitted: delays, repeats, and the limits for each pass and on memory."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

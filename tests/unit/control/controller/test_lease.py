@@ -1,7 +1,5 @@
 """Replicas against the API server in memory, with the manifests' rights and a clock that the test moves."""
 
-from __future__ import annotations
-
 import logging
 import random
 

@@ -1,7 +1,5 @@
 """The controller's watches do not make an overloaded API server send every object again."""
 
-from __future__ import annotations
-
 import json
 import threading
 from urllib.parse import parse_qsl, urlsplit

@@ -1,7 +1,5 @@
 """A request that the API server refuses leaves an Event with the reason. Those of restarts are tested with them."""
 
-from __future__ import annotations
-
 import contextlib
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """safe-control over years: its certificate, the webhook's CA, the cluster's CA and its Lease."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import os

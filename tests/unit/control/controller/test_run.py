@@ -1,7 +1,5 @@
 """The whole safe-control process, with only the permissions in the manifests."""
 
-from __future__ import annotations
-
 import base64
 import json
 import ssl

@@ -1,7 +1,5 @@
 """Deleted Services, against an in-memory API server with only the permissions in the manifests."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

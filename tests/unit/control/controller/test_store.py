@@ -1,7 +1,5 @@
 """Members are asked at their pod's IP address, and TLS verifies their name."""
 
-from __future__ import annotations
-
 import socket
 from types import SimpleNamespace
 from urllib.parse import urlsplit

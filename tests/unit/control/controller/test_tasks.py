@@ -1,7 +1,5 @@
 """The task queue against an in-memory API server, with only the permissions in the manifests."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import os

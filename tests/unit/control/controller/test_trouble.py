@@ -1,7 +1,5 @@
 """Which problems of a pod are reported, and which are ignored."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The webhook configurations of one and of two stores, each with only the permissions in its manifests."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator

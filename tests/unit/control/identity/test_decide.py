@@ -1,7 +1,5 @@
 """Every combination of what a pod can observe, and first starts in which the pods act in any order."""
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 

@@ -1,7 +1,5 @@
 """The real `safe-node` creates, validates and installs the identity's files on a tmpfs."""
 
-from __future__ import annotations
-
 import os
 import stat
 

@@ -1,7 +1,5 @@
 """The init container as a real process against an in-memory API server: first starts, lost data and partial states."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

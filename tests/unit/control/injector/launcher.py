@@ -1,7 +1,5 @@
 """Pods with `raftsafe.io/replace-secrets`, and the variables that the kubelet and the real launcher give them."""
 
-from __future__ import annotations
-
 import subprocess
 
 from raftsafe.sidecar.settings import replacement

@@ -1,7 +1,5 @@
 """The webhook replaces every reference that the API server accepts, and names the fields that it cannot apply."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given, settings
 

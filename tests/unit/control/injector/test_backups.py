@@ -1,7 +1,5 @@
 """What a cluster backup takes from an injected pod, and what becomes of the restored pod."""
 
-from __future__ import annotations
-
 import dataclasses
 import subprocess
 import sys

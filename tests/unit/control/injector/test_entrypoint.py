@@ -1,7 +1,5 @@
 """`raftsafe.io/entrypoint` gives the image's command to containers that need the launcher and set none."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

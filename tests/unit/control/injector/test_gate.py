@@ -1,7 +1,5 @@
 """The init container that holds a pod back until its native sidecar has written the files."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """What `hold=yes` adds to a pod, and its warnings. tests/unit/sidecar/test_process_hold.py runs the probe."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.control.injector.admission import review_workload

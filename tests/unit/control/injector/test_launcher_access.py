@@ -1,7 +1,5 @@
 """Who may read a container's replaced variables, and which capabilities its program gets behind the launcher."""
 
-from __future__ import annotations
-
 import pytest
 
 from ....e2e.charts.manifests import from_key, replacing

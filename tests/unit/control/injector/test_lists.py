@@ -1,7 +1,5 @@
 """All annotations that hold a list take the same separators."""
 
-from __future__ import annotations
-
 import pytest
 
 from ....e2e.charts.manifests import from_key, replacing

@@ -1,7 +1,5 @@
 """Our annotations together with Vault's, in the cases that tests/model/pods does not generate."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

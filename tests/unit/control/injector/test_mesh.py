@@ -1,7 +1,5 @@
 """Pods in a service mesh, whichever webhook runs first."""
 
-from __future__ import annotations
-
 import copy
 
 import pytest

@@ -1,7 +1,5 @@
 """Another webhook's changes have the same effect as on a pod with Secrets, in any order of the calls."""
 
-from __future__ import annotations
-
 import json
 import random
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Template and pid files in pods of several containers. The ordinary cases are in tests/model/pods."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 

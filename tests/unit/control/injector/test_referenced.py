@@ -1,7 +1,5 @@
 """Which secrets a pod with `raftsafe.io/secrets: (referenced)` requests, according to its sidecar and to the store."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """How the webhook patches a pod with `raftsafe.io/replace-secrets`. tests/e2e/charts compares such pods in a cluster."""
 
-from __future__ import annotations
-
 import copy
 import json
 

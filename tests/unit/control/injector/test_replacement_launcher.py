@@ -3,8 +3,6 @@
 The model of the kubelet follows makeEnvironmentVariables, and Expand in third_party/forked/golang/expansion.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import resource

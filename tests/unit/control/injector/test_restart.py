@@ -1,7 +1,5 @@
 """`raftsafe.io/notify: restart` at admission, and the message for a pod that nothing would restart."""
 
-from __future__ import annotations
-
 import pytest
 
 from .webhook import ask, denial, pod

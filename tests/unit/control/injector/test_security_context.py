@@ -1,7 +1,5 @@
 """The injected containers have the security settings that a policy may require of every container."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.control.injector.annotations import MODES

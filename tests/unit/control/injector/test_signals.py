@@ -1,7 +1,5 @@
 """The webhook warns of a signal that AppArmor would deny."""
 
-from __future__ import annotations
-
 import pytest
 
 from .webhook import ask, pod

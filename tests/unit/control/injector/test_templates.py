@@ -1,7 +1,5 @@
 """Admission denies a template only if the sidecar could never render it."""
 
-from __future__ import annotations
-
 import json
 import random
 

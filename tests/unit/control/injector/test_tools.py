@@ -1,7 +1,5 @@
 """Warnings about what surrounds a pod with replaced Secrets: other tools, its runtime, and how it is applied."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The launcher is inserted before a container's command. tests/unit/sidecar/test_process_env.py runs it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The check that a pod gets for the short form of `verify`, and for `header=`, as its sidecar reads it."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The validating webhook gives a workload the warnings of its pods, and never denies it."""
 
-from __future__ import annotations
-
 import pytest
 from aiohttp.test_utils import TestClient, TestServer
 

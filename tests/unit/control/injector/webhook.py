@@ -1,7 +1,5 @@
 """Pods as the API server sends them, and the result of injecting them."""
 
-from __future__ import annotations
-
 import base64
 import copy
 import json

@@ -1,7 +1,5 @@
 """The objects of an installation that `safe chaos` can target."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftsafe.install import manifests

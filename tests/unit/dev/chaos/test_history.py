@@ -1,7 +1,5 @@
 """A wrong version in an acknowledgement is detected. An unacknowledged write may or may not have been applied."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.dev.chaos.history import Ack, final_version_errors, version_errors

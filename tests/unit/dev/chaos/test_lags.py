@@ -1,7 +1,5 @@
 """Lost and late deliveries, and too few writes, are reported."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.dev.chaos import lags

@@ -1,7 +1,5 @@
 """A relay that is blocked in one direction delays that traffic, and still passes the other direction."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

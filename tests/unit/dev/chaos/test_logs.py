@@ -1,7 +1,5 @@
 """Parsing a writer's log, including one with missing lines."""
 
-from __future__ import annotations
-
 from raftsafe.dev.chaos.history import Ack
 from raftsafe.dev.chaos.logs import has_gap, writer_log
 

@@ -1,7 +1,5 @@
 """A plan stays within its limits, is reproducible from its seed, and starts and ends without faults."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """Each kind of damage to a pod's files is detected, and harmless changes are not reported."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.dev.chaos import payload

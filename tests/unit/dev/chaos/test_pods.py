@@ -5,8 +5,6 @@ The writer is a real process that uses a real admin API, and the readers' output
 times faster than real time, with a faster writer, and grace periods 20 times faster.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The reader process on a real volume, and parsing its output."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

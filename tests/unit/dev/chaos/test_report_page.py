@@ -1,7 +1,5 @@
 """The HTML report describes the run, escapes names, and loads no external resources."""
 
-from __future__ import annotations
-
 from html.parser import HTMLParser
 
 from raftsafe.dev.chaos.history import Ack

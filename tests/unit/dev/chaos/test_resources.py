@@ -1,7 +1,5 @@
 """A run's manifests meet the restricted Pod Security Standard, and work with the real injector and programs."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

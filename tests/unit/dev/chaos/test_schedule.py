@@ -1,7 +1,5 @@
 """When each round starts, with a simulated clock."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.dev.chaos import schedule

@@ -1,7 +1,5 @@
 """Which StatefulSets are accepted as the target store."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

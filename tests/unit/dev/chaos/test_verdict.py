@@ -1,7 +1,5 @@
 """A clean run passes, and each kind of failure is reported."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

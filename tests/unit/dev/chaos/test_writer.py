@@ -1,7 +1,5 @@
 """The writer process against a real admin API: its output, and a clean exit on SIGTERM."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftsafe.dev.check.refusals import values_in

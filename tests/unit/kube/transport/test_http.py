@@ -1,7 +1,5 @@
 """What Link adds to h11: reuse, uploads, and errors that quote nothing."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.kube.transport.http import MAX_HEAD_BYTES, ClosedError, Link, ProtocolError, Upload

@@ -1,7 +1,5 @@
 """Which fields a pod reads, taken from the spec that the real webhook gives it."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

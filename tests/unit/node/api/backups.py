@@ -1,7 +1,5 @@
 """Saves and restores backups over HTTP."""
 
-from __future__ import annotations
-
 import base64
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """Starts a canary and admits its pods through the admin API."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftsafe.node.store import commands

@@ -1,7 +1,5 @@
 """Fixtures that serve the admin API of rig.py."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

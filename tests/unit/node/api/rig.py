@@ -1,7 +1,5 @@
 """The admin API with a real Store and Keyring, and a one-member fake of Raft that applies commands at once."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

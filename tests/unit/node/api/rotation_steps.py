@@ -1,7 +1,5 @@
 """Declares and rotates a generated secret through the admin API."""
 
-from __future__ import annotations
-
 import base64
 
 from raftsafe.node.store.command_bytes import encode

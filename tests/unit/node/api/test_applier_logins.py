@@ -1,7 +1,5 @@
 """Which passwords an applier is given, across an upgrade, the history limit and the end of an overlap."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.model.attributes import Attributes

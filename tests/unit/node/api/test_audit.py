@@ -1,7 +1,5 @@
 """The fields of an audit line, and the rate limit on lines for rejected requests."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections import Counter

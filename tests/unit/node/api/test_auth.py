@@ -1,7 +1,5 @@
 """Authentication and authorization in the admin API."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from pathlib import Path

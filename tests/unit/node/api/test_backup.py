@@ -1,7 +1,5 @@
 """Saving and verifying backups over HTTP, and the requests that are rejected."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

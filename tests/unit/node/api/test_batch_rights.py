@@ -1,7 +1,5 @@
 """An apply needs few access reviews, and says what to do if it needs too many."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

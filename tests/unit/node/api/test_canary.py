@@ -1,7 +1,5 @@
 """How each route handles and reports a canary."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The routes for status, members and probes."""
 
-from __future__ import annotations
-
 from importlib.metadata import version
 
 from raftsafe.model.api.answers_cluster import Disk

@@ -1,7 +1,5 @@
 """Warnings about certificates in the answers of put, patch and apply, and canaries that are undone at once."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

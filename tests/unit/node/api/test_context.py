@@ -1,7 +1,5 @@
 """A request's deadline."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.model.errors import Retry

@@ -1,7 +1,5 @@
 """Bodies, queries and headers are decoded strictly, and an error never quotes the rejected input."""
 
-from __future__ import annotations
-
 import base64
 import functools
 import gc

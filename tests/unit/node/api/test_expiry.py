@@ -1,7 +1,5 @@
 """When certificates and validity windows end: in the answers, the metrics, `safe get` and `safe doctor`."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import msgspec

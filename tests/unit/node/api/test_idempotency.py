@@ -1,7 +1,5 @@
 """Request IDs, and an idempotency key that is reused for a different request."""
 
-from __future__ import annotations
-
 import pytest
 from aiohttp.test_utils import make_mocked_request
 from multidict import CIMultiDict

@@ -1,7 +1,5 @@
 """Audit lines of changes that are applied after their request has failed."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

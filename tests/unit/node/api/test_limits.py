@@ -1,7 +1,5 @@
 """Limits on concurrent requests."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """Request IDs, deadlines, admission, errors and auditing. Unexpected exceptions are never quoted."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

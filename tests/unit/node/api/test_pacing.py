@@ -1,7 +1,5 @@
 """A busy namespace is paced while a quiet one is making changes, and only then."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

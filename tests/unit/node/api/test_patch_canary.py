@@ -1,7 +1,5 @@
 """A patch with a canary tries some fields, and keeps the others."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

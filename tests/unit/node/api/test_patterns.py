@@ -1,7 +1,5 @@
 """Patterns that 0.3.0 reads differently: when the store accepts them, and how it finds values of the old reading."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.model.attributes import NONE, Attributes

@@ -1,7 +1,5 @@
 """How the routes begin, repeat, show and end the pause of a canary."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

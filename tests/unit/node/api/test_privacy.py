@@ -1,7 +1,5 @@
 """What a caller with rights in one namespace learns about the pods of others."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 

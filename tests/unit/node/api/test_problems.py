@@ -1,7 +1,5 @@
 """How errors become HTTP responses."""
 
-from __future__ import annotations
-
 import ast
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """When a store may be recovered from one node, and the warnings that come first."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

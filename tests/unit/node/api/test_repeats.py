@@ -1,7 +1,5 @@
 """A job that writes the same value at every run costs no earlier value, and starts no needless canary."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -1,7 +1,5 @@
 """Generated fields over the API: what each route does to their values and to a rotation in progress."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

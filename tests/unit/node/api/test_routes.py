@@ -1,7 +1,5 @@
 """The route table matches the router, the permissions, the OpenAPI document and the handlers."""
 
-from __future__ import annotations
-
 import base64
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The handlers for secrets, over HTTPS against a real store and keyring."""
 
-from __future__ import annotations
-
 import base64
 import os
 

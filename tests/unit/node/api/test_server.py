@@ -1,7 +1,5 @@
 """The admin port: TLS 1.3, oversized headers, malformed requests and graceful shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import time

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.api.stall_detector import CATCH_UP_SECONDS, HEARTBEAT_SECONDS, STALL_SECONDS, StallDetector

@@ -1,7 +1,5 @@
 """With strict reveal, nothing shows or compares a value without the verb `create`."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """The admin socket inside the pod: who may connect, what they may do, and what is audited."""
 
-from __future__ import annotations
-
 import json
 import os
 import stat

@@ -1,7 +1,5 @@
 """Concurrent patches and reading values, over HTTPS against a real store and keyring."""
 
-from __future__ import annotations
-
 import base64
 import os
 

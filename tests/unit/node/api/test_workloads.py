@@ -2,8 +2,6 @@
 pods count in a rollout.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.api import workloads

@@ -1,7 +1,5 @@
 """Writes a value by each route, and finds the pods that get it."""
 
-from __future__ import annotations
-
 import base64
 
 from raftsafe.node.delivery import policy

@@ -1,7 +1,5 @@
 """Every audit line goes to every stream, and each stream is a separate chain with a marked start."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

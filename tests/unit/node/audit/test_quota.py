@@ -1,7 +1,5 @@
 """The first rejections, and the first of each kind, get an audit line. The others are counted."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Repeated events are counted, new ones are never omitted, and memory is bounded."""
 
-from __future__ import annotations
-
 import random
 import weakref
 from collections import Counter

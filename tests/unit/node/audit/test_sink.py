@@ -1,7 +1,5 @@
 """Audit lines are written in order and flushed at shutdown. A stuck or broken stream blocks nothing."""
 
-from __future__ import annotations
-
 import functools
 import io
 import json

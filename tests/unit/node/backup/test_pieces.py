@@ -1,7 +1,5 @@
 """Any change to the encrypted pieces of a backup is detected."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """A backup of a real store reads back unchanged, and a change to any byte is detected."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Which member's clock a node uses."""
 
-from __future__ import annotations
-
 import email.utils
 import logging
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Answers and audit lines are encoded exactly as the standard library's json encodes them."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

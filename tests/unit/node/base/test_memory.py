@@ -1,7 +1,5 @@
 """Freed memory goes back to the kernel."""
 
-from __future__ import annotations
-
 import asyncio
 import platform
 from pathlib import Path

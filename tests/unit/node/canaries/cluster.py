@@ -1,7 +1,5 @@
 """A store with pods as Kubernetes lists them: real drivers, observer, census and subscribers, and a fake API server."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import itertools

@@ -1,7 +1,5 @@
 """A stored secret whose version 2 is in a canary."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

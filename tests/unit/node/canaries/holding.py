@@ -1,7 +1,5 @@
 """A workload with `hold=yes`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from .cluster import Pod, timestamp

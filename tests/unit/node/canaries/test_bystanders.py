@@ -1,7 +1,5 @@
 """Canaries of a secret that another team's pods are granted, and do not name."""
 
-from __future__ import annotations
-
 import pytest
 
 from .cluster import Cluster, Pod

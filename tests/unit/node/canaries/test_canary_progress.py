@@ -1,7 +1,5 @@
 """When a canary extends to more pods, and when it is undone."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

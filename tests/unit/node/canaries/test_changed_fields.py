@@ -1,7 +1,5 @@
 """A pod proves a version only if it reads a field that the version has changed."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 from typing import Any

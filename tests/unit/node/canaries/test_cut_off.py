@@ -1,7 +1,5 @@
 """Canaries with a running pod whose sidecar is connected to no node."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.canaries.cut_off import connected_pods

@@ -1,7 +1,5 @@
 """Canaries of a store with three nodes: real drivers, reports and store, with a log that is applied at once."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import json

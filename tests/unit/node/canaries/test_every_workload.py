@@ -1,7 +1,5 @@
 """Canaries that restart several workloads, with safe-control's choice of them and a model of rolling updates."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from typing import Any

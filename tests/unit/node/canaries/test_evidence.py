@@ -1,7 +1,5 @@
 """A canary passes only if a pod has tried the value, and every container and kind of pod can fail it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

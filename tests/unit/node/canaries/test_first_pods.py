@@ -2,8 +2,6 @@
 
 The oracle is the set of pods that started with the new value."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

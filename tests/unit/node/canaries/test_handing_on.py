@@ -1,7 +1,5 @@
 """Pods that cannot try a version, or drop out of a canary, with real drivers, reports and store."""
 
-from __future__ import annotations
-
 import json
 import logging
 

@@ -1,7 +1,5 @@
 """How Kubernetes' health status affects canaries in pods that read files."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """A workload with `hold=yes` tries a value before all others, in a pod that is not Ready until `verify` has passed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgpack

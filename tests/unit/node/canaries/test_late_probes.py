@@ -3,8 +3,6 @@
 The times at which a kubelet shows a failure are those that tests/e2e/charts/probe_times.py checks in the lab.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A pipeline adds a field with a canary, and deploys the release that reads it. The oracle is that of Helm's --wait."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 from typing import Any

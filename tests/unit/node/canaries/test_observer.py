@@ -1,7 +1,5 @@
 """How often a canary queries the API server."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """How long a store node whose reports are slow sleeps between two passes."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A paused canary, with a model of Kubernetes' controllers. The oracle is the pods that have the new value."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A canary that begins while the first pod of an undone one is still terminating in its StatefulSet."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.store import commands

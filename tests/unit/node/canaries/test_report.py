@@ -1,7 +1,5 @@
 """What a node reports about its pods, and how it uses the reports of other nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgpack

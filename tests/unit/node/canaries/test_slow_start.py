@@ -1,7 +1,5 @@
 """Changes that reach a pod in a canary while its application is still starting."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.canaries.progress import PROGRESS_TIMEOUT_SECONDS

@@ -1,7 +1,5 @@
 """Canaries of applications that read a secret only at startup."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The reason of an undo points to a probe, because the exit code of a container that fails it misleads."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Two canaries of different secrets, in a workload that can get a first pod only by a restart."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

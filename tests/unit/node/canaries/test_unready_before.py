@@ -1,7 +1,5 @@
 """Pods that fail for another reason than the value on trial. The oracle is what the user is told."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.store import commands as c

@@ -1,7 +1,5 @@
 """A held pod is blamed only for the value, and not for a slow start or a slow load balancer."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -3,8 +3,6 @@
 The README promises this, so its test command runs these tests. Do not mark them `slow`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

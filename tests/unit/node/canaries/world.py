@@ -1,7 +1,5 @@
 """A store of three nodes with real canary drivers and reports, and a log that is applied at once."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """Certificates and keys as users store them, both correct and wrong."""
 
-from __future__ import annotations
-
 import base64
 import json
 import textwrap

@@ -1,7 +1,5 @@
 """Which stored certificates and keys get a warning, and which of those undo a canary."""
 
-from __future__ import annotations
-
 import asyncio
 import textwrap
 

@@ -1,7 +1,5 @@
 """Which changes from one version to the next undo a canary, which get a warning, and which are ordinary."""
 
-from __future__ import annotations
-
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 

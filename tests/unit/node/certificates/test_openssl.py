@@ -1,7 +1,5 @@
 """Compares the verdicts on generated layouts with what OpenSSL does with the same bytes."""
 
-from __future__ import annotations
-
 import base64
 import collections
 import contextlib

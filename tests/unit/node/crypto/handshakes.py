@@ -1,7 +1,5 @@
 """Real TLS handshakes in memory."""
 
-from __future__ import annotations
-
 import ssl
 
 

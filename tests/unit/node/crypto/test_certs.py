@@ -1,7 +1,5 @@
 """Which certificates each port accepts, with real TLS handshakes in memory."""
 
-from __future__ import annotations
-
 import datetime
 import ssl
 import subprocess

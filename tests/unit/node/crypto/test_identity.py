@@ -1,7 +1,5 @@
 """Only one of many callers creates the identity, and an incomplete one is never reported as ready."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import errno
 import fcntl

@@ -1,7 +1,5 @@
 """During a key rotation, each step decrypts what the previous one encrypted, and can resume from stored data."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Fixtures that run the real hub with fake neighbors."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

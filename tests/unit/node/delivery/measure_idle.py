@@ -6,8 +6,6 @@ Connects that many TLS clients, from a process of its own, to a real server unde
 waits until all have their set and have sent a receipt, and prints the growth of the server's resident memory.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc

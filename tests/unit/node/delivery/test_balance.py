@@ -1,7 +1,5 @@
 """When a node closes streams to balance the load, and which ones."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Which version each pod gets during a canary, and the status of each pod."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.delivery.connection import WRITE_CHUNK_BYTES, Connection

@@ -1,7 +1,5 @@
 """Explanations match the access decisions that delivery makes."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A new pod gets its first files from a node that is up to date, unless it reaches none."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

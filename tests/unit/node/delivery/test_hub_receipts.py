@@ -1,7 +1,5 @@
 """The hub uses receipts to track which pod has which version, and the delivery lag."""
 
-from __future__ import annotations
-
 from raftsafe.node.delivery.receipts import DEPARTED_RETENTION_MS
 from raftsafe.sidecar.wire import messages as m
 

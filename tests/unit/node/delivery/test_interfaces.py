@@ -1,7 +1,5 @@
 """The real store and keyring implement the interfaces that the hub needs."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.crypto.keyring import Keyring

@@ -1,7 +1,5 @@
 """A pod has started with a version on trial, and a change then joins the canary. The store and the hub are real."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgpack

@@ -3,8 +3,6 @@
 The real hub sends to the real inventory of a sidecar.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.delivery.rollout import concerns, standing_of

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from raftsafe.node.delivery.connection import Limits
 from raftsafe.node.delivery.heartbeat import BEATS_PER_HUB_TICK
 from raftsafe.node.delivery.roster import BUCKETS

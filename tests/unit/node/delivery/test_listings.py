@@ -1,7 +1,5 @@
 """Listings of many pods leave the event loop to Raft at regular intervals."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

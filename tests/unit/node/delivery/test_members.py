@@ -1,7 +1,5 @@
 """The exchange between store nodes, on a real listener. The other members are only announcements."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

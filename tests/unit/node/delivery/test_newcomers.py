@@ -1,7 +1,5 @@
 """A new pod waits for a canary's vacancy only if it can fill it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from types import SimpleNamespace

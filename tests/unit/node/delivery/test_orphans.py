@@ -1,7 +1,5 @@
 """What a node knows of the pods of a member that it has lost."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

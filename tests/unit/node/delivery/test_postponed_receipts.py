@@ -1,7 +1,5 @@
 """While many sidecars wait for a change, the receipts of the others wait, but none is lost or overtaken."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

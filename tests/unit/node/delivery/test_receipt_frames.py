@@ -1,7 +1,5 @@
 """The cache of receipts gives what the protocol's own decoder gives, except for the client's time."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

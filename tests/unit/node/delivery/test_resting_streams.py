@@ -1,7 +1,5 @@
 """A slow stream whose token is watched is visited only for its PINGs, and still ends on time. Time is simulated."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import itertools

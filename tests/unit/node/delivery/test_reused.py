@@ -1,7 +1,5 @@
 """After restored volumes, a pod with another value under a version number is not current, and gets the store's."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.delivery.rollout import standing_of

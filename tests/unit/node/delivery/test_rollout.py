@@ -1,7 +1,5 @@
 """Which pods count in a rollout, and why a pod is not done."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

@@ -1,7 +1,5 @@
 """Secrets from other namespaces in a pod that takes all secrets: their order, pace and reports."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

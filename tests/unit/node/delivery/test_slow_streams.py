@@ -1,7 +1,5 @@
 """Heartbeats in a large store. The tests drive the timer themselves, with a simulated clock."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from raftsafe.node.delivery.subscriber import Send, Subscriber, Subscription
 
 

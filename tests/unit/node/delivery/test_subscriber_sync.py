@@ -1,7 +1,5 @@
 """A subscriber is never sent an older version, a secret without a grant, or more than its queue holds."""
 
-from __future__ import annotations
-
 from raftsafe.sidecar.wire import names
 
 

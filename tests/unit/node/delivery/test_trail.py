@@ -1,7 +1,5 @@
 """No value is sent without an audit line, whatever the client does. The tests use real TLS."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """Which versions a node lists as on trial for a sidecar with `hold=yes`. The store and the hub are real."""
 
-from __future__ import annotations
-
 import msgpack
 import pytest
 

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from raftsafe.node.delivery.indexes import MAX_CLOCK_SLEW_MS, ValidityTimers
 
 

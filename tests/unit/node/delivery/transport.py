@@ -1,7 +1,5 @@
 """A transport whose buffer fills up."""
 
-from __future__ import annotations
-
 import asyncio
 
 from raftsafe.node.delivery.connection import HIGH_WATER_BYTES, Connection

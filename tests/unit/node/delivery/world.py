@@ -1,7 +1,5 @@
 """The real hub with fake neighbors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from raftsafe.node.delivery.hub import Hub

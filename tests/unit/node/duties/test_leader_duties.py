@@ -1,7 +1,5 @@
 """The level that a new store begins with, when its first leader has not reached every member yet."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from raftsafe.node.crypto.keyring import Keyring

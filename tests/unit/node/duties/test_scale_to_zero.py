@@ -1,7 +1,5 @@
 """A member deletes the store's pods only while their StatefulSet is scaled to 0, with the manifests' permissions."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

@@ -1,8 +1,6 @@
 """Three nodes' real key management in one process. The API server and the KMS are in memory, and a node can be made to
 crash before or after any Encrypt and any write."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """A node with its identity, and the in-memory cluster that holds the store's identity Secret."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from raftsafe.install import manifests

@@ -1,7 +1,5 @@
 """Nodes extend the certificates of the store's CAs before they end, and after they have ended."""
 
-from __future__ import annotations
-
 import base64
 import ssl
 import time

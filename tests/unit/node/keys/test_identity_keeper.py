@@ -1,7 +1,5 @@
 """A running node restores the store's identity Secret, with only the permissions in the manifests."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 

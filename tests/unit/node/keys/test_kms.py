@@ -1,7 +1,5 @@
 """The identity under a KMS: turned on and off, rotated, restored and rewrapped, with a crash at every step."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import json

@@ -2,8 +2,6 @@
 a correct one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

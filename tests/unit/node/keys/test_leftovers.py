@@ -1,7 +1,5 @@
 """Which members may still have a retired key."""
 
-from __future__ import annotations
-
 from raftsafe.node.keys.key_status import data_key_leftovers, identity_key_leftovers
 
 MEMBERS = {

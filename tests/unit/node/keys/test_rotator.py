@@ -1,7 +1,5 @@
 """When `safe keys retire` is rejected, and what is audited. tests/process/cluster/test_keys.py uses real nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """Parsing lists and watch events of object metadata."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -1,7 +1,5 @@
 """A list catches up with a watch, and is read again whenever that could have missed a change."""
 
-from __future__ import annotations
-
 import json
 from urllib.parse import parse_qsl, urlsplit
 

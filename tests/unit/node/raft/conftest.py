@@ -1,7 +1,5 @@
 """Fixtures for three real nodes, and for one manually driven core."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path

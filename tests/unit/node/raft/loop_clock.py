@@ -4,8 +4,6 @@ A busy host can stall the process several times between a heartbeat and its resp
 has then lost its majority, and rightly steps down. A test that holds on to that leader would fail by chance.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """Runs a scenario with three real nodes in its own mount namespace, so that it can mount volumes."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

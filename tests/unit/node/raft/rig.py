@@ -1,7 +1,5 @@
 """One Raft core that a test drives manually: it completes the disk writes, and supplies the peers' messages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Saves and sends the snapshots of a small state machine."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

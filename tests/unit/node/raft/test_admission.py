@@ -1,7 +1,5 @@
 """What a leader refuses when volumes are full."""
 
-from __future__ import annotations
-
 import pytest
 
 

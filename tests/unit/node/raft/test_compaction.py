@@ -1,7 +1,5 @@
 """When a snapshot is taken, and what the log keeps."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.raft.interfaces import SnapshotMeta

@@ -1,7 +1,5 @@
 """The Raft core alone: fatal errors, stepping down, and tolerance for stalls."""
 
-from __future__ import annotations
-
 import textwrap
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Disks that fill up, hang or fail, under real nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """Voting and candidacy. A vote is not sent before it is durable."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.model.errors import Fatal

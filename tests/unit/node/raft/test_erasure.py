@@ -1,7 +1,5 @@
 """Data that the state machine has erased is removed from disk. tests/model/simulation adds crashes."""
 
-from __future__ import annotations
-
 import errno
 
 import pytest

@@ -1,7 +1,5 @@
 """Which member initializes a new store, and when none does."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.raft.bootstrap import ADMISSION_WARNING_SECONDS, SOLE_POD_WAIT_SECONDS, FirstStart

@@ -1,7 +1,5 @@
 """What a follower accepts from its leader."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.model.errors import Fatal

@@ -1,7 +1,5 @@
 """Rotating the root key while files are stored, open or in transfer."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

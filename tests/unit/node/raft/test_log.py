@@ -1,7 +1,5 @@
 """When log entries become durable, and the result of replaying the log's operations."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.model.errors import Fatal

@@ -1,7 +1,5 @@
 """The level rises once every member has supported the next one for long enough. A member that blocks it is named."""
 
-from __future__ import annotations
-
 from raftsafe.node.raft.member_levels import MemberLevels
 
 MEMBERS = ("safe-0.a", "safe-1.b", "safe-2.c")

@@ -1,7 +1,5 @@
 """The rules for membership changes: which members are wanted, which may join, and what persists."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

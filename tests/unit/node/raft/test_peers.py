@@ -1,7 +1,5 @@
 """Starting, growing and shrinking a cluster of real nodes, and which peers it admits."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

@@ -1,7 +1,5 @@
 """Proposals are replicated in batches."""
 
-from __future__ import annotations
-
 import pytest
 
 from .rig import Rig

@@ -1,7 +1,5 @@
 """The errors that a caller gets when the cluster cannot accept its request."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

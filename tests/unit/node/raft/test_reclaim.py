@@ -1,7 +1,5 @@
 """When a member that is out of space deletes its files, and what a crash leaves of them."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import random

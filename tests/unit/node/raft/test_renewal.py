@@ -1,7 +1,5 @@
 """A running member whose files were deleted acknowledges nothing until it has rewritten them, snapshot first."""
 
-from __future__ import annotations
-
 import os
 import resource
 import shutil

@@ -1,7 +1,5 @@
 """Real nodes with damaged files repair them while running, set them aside at startup, or keep them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

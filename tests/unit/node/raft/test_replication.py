@@ -1,7 +1,5 @@
 """What a leader sends, and which acknowledgements it counts."""
 
-from __future__ import annotations
-
 from .rig import Rig
 
 

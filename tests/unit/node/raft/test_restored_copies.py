@@ -1,7 +1,5 @@
 """A member whose volume is a later copy than those of the majority has committed entries that the leader lacks."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.model.errors import Fatal

@@ -1,7 +1,5 @@
 """The classic Raft scenarios, with manually connected cores and every message visible."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

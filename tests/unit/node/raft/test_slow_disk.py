@@ -1,7 +1,5 @@
 """A slow write is remembered for a while, unless a known fault explains it."""
 
-from __future__ import annotations
-
 from raftsafe.node.raft.slow_disk import REMEMBER_SECONDS, SlowDisk
 
 

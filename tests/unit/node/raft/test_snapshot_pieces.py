@@ -1,7 +1,5 @@
 """A thread reads and writes snapshot pieces, so the core never blocks and memory is bounded."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A message is sent only after the state that it depends on is durable."""
 
-from __future__ import annotations
-
 from .rig import Rig, append
 
 

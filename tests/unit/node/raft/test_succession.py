@@ -1,7 +1,5 @@
 """Two volumes for one pod name: the rules, and real nodes where the replaced member still runs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Recovering a store of real nodes from one of its three volumes, and what happens to the other two."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

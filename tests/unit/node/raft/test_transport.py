@@ -1,7 +1,5 @@
 """Which connections the peer port accepts."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

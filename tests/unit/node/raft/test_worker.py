@@ -1,7 +1,5 @@
 """The thread for blocking work: ordering, errors, and shutdown without waiting."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Three real nodes in one process: real TLS, real disks, a small state machine."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Three drivers and real hubs follow the applier of a secret: what they wait for, and what releases a version."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """An applier gets and confirms only current data, and no namespace delays that of another."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Rotations in a store of three nodes: real drivers, hubs, keyring and store, with a log that is applied at once."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

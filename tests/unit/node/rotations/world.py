@@ -1,7 +1,5 @@
 """A store of three nodes with real rotation drivers, hubs and keyring, and a log that is applied at once."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Fixtures for a store at the test's storage level."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 

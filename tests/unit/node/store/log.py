@@ -1,7 +1,5 @@
 """A store with a fake log, which gives each command a new request ID and the next index."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

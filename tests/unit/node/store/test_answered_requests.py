@@ -1,7 +1,5 @@
 """Results are remembered by request ID, and expire by log index."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.store.state import AnsweredRequests

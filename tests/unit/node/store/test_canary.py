@@ -1,7 +1,5 @@
 """How each change to a secret affects its canary. The canary can always be undone."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgpack

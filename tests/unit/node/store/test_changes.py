@@ -1,7 +1,5 @@
 """The list of changes is bounded, in log order, and has each name once."""
 
-from __future__ import annotations
-
 from raftsafe.node.store.changes import Change, Changes
 
 

@@ -1,7 +1,5 @@
 """Commands are checked against limits before encoding, and survive a round trip. Invalid bytes are rejected."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgpack

@@ -1,7 +1,5 @@
 """The store reports the commands after which older files contain erased data."""
 
-from __future__ import annotations
-
 from raftsafe.node.store import commands as c
 from raftsafe.node.store.command_bytes import encode
 from raftsafe.node.store.store import Store

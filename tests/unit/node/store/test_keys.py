@@ -1,7 +1,5 @@
 """Rewrapping data keys and re-encrypting values changes nothing that a user sees."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

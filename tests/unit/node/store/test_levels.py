@@ -1,7 +1,5 @@
 """A store writes only what its level allows. Newer data is reported with the release that it needs, not as damage."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Records are immutable, hide values from their repr, and report their size correctly."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

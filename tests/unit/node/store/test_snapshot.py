@@ -1,7 +1,5 @@
 """A snapshot captures one moment, in small chunks of canonical bytes. An incomplete or malformed one is fatal."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Any

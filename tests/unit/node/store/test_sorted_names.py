@@ -1,7 +1,5 @@
 """Compares the sorted set of names with a plain sorted list."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

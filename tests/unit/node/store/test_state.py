@@ -1,7 +1,5 @@
 """The map keeps its order and totals, and its pages match a plain scan."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

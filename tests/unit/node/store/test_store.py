@@ -1,7 +1,5 @@
 """The store applies each request once, is deterministic, and fails on commands that it does not understand."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgpack

@@ -1,7 +1,5 @@
 """The effect of each command, and each reason for rejecting it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

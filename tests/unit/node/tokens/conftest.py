@@ -1,7 +1,5 @@
 """Fixtures for signing keys, the fake issuer of tokens, and their verifier."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A fake API server that issues tokens, over HTTPS on loopback. Tests can rotate its keys and alter its responses."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json

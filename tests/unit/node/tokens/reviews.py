@@ -1,7 +1,5 @@
 """A fake API server that reviews tokens, and the steps that drive the reviews."""
 
-from __future__ import annotations
-
 import asyncio
 
 from raftsafe.node.kube.kube_api import ApiUnavailable

@@ -1,7 +1,5 @@
 """The short-lived cache of the API server's responses."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The API server's certificate is checked as Kubernetes' own clients do it."""
 
-from __future__ import annotations
-
 import datetime
 import ssl
 

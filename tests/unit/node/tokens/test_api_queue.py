@@ -1,7 +1,5 @@
 """Requests to the API server are limited in concurrency and rate, and pause while it is down."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Authenticating and authorizing administrators, with a real verifier and a fake API server."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import json

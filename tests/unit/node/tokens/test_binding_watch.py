@@ -1,7 +1,5 @@
 """The watches of pods and service accounts, over HTTPS against the API server of `safe dev`."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import logging

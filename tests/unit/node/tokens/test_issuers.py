@@ -1,7 +1,5 @@
 """Which issuers' tokens are accepted without a token review."""
 
-from __future__ import annotations
-
 import base64
 import json
 

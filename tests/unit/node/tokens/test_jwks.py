@@ -1,7 +1,5 @@
 """Which published keys may be used for verification."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

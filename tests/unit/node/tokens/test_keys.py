@@ -1,7 +1,5 @@
 """Fetching keys from a real HTTPS issuer: rotation, outages and invalid responses."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import json

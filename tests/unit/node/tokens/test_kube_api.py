@@ -1,7 +1,5 @@
 """Reviews over HTTPS, against the API server of `safe dev` and against one with altered responses."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import logging

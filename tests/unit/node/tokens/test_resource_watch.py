@@ -1,7 +1,5 @@
 """A watch knows which objects exist only while its requests end on time."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from urllib.parse import parse_qsl, urlsplit

@@ -1,7 +1,5 @@
 """The review requests to the API server, and how its responses are interpreted."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A revoked token ends its stream. An unavailable, slow or busy API server does not."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 

@@ -1,7 +1,5 @@
 """Each reason to reject a token has its own code, and the signature check cannot be bypassed."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import hashlib

@@ -1,7 +1,5 @@
 """Watches replace the repeated reviews of a token, but never delay its revocation."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 

@@ -1,7 +1,5 @@
 """Every applied command has an audit line: from its proposer, or from the leader that inherits it."""
 
-from __future__ import annotations
-
 import json
 import logging
 from types import SimpleNamespace

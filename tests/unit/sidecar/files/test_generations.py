@@ -1,7 +1,5 @@
 """Generations of files: what a reader, a crash and a full volume see."""
 
-from __future__ import annotations
-
 import errno
 import os
 

@@ -1,7 +1,5 @@
 """Which versions an application started with, through changes of the files and restarts of the sidecar."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 

@@ -1,7 +1,5 @@
 """Which secrets a pod's inventory accepts, removes and finds after a restart. The session's tests add streams."""
 
-from __future__ import annotations
-
 from raftsafe.sidecar.files.inventory import Inventory, SavedState
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names, reasons

@@ -1,7 +1,5 @@
 """The launcher is copied from the image to the volume atomically."""
 
-from __future__ import annotations
-
 import stat
 
 import pytest

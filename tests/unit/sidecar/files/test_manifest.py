@@ -1,7 +1,5 @@
 """What a restarted sidecar may trust in its manifest."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A mounted directory shows exactly the files that it was last given."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 

@@ -1,7 +1,5 @@
 """The folder of plain files follows the main folder through changes, failures, crashes and a full volume."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 import json

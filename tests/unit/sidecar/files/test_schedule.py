@@ -1,7 +1,5 @@
 """File updates run one at a time, and removals come before slow work."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar.files.inventory import Inventory, SavedState

@@ -1,7 +1,5 @@
 """The volume must be in memory, and have only one writer."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

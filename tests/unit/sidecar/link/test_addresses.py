@@ -1,7 +1,5 @@
 """DNS names are resolved again, cached while DNS is down, and dropped when they no longer exist."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

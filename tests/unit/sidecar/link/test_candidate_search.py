@@ -1,7 +1,5 @@
 """When a sidecar looks for another node, and when it comes back."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

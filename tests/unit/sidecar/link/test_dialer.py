@@ -1,7 +1,5 @@
 """Which nodes are dialed when, and which connection is kept, with scripted attempts in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

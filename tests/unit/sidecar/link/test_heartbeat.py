@@ -1,7 +1,5 @@
 """When the sidecar pings a silent node, and when it disconnects."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar.link.health import (

@@ -1,7 +1,5 @@
 """The order and timing of connection attempts."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from hypothesis import given

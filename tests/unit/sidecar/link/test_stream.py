@@ -1,7 +1,5 @@
 """One connection: how TLS is set up, and how a failure is explained."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """The sidecar reads tokens without verifying them, and never prints them."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

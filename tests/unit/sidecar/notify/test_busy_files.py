@@ -1,7 +1,5 @@
 """Health checks get results while the files keep changing."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar.notify.schedule import FollowUp

@@ -1,7 +1,5 @@
 """Checks whether an application runs and could be signalled, and retries that do not harm it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

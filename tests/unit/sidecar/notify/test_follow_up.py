@@ -1,7 +1,5 @@
 """Tracks the latest change that the application has been notified of, and has been healthy with."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """The notifier: a burst is one notification, and its result is reported."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import socket

@@ -1,7 +1,5 @@
 """When the application is notified: bursts, failures, and changes during an attempt."""
 
-from __future__ import annotations
-
 from raftsafe.sidecar.notify.schedule import MAX_DEBOUNCES, NotificationSchedule
 from raftsafe.sidecar.settings.notify_rule import NotifyRule
 

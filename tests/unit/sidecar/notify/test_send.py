@@ -1,7 +1,5 @@
 """Which processes get a signal."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

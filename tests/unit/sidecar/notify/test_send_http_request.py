@@ -1,7 +1,5 @@
 """Which responses to an HTTP notification count as success."""
 
-from __future__ import annotations
-
 import contextlib
 import http.server
 import socket

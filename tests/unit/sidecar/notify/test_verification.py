@@ -1,7 +1,5 @@
 """When the application's health is checked, and which results count."""
 
-from __future__ import annotations
-
 from raftsafe.sidecar.notify.schedule import MAX_PAUSE_SECONDS, VerificationSchedule
 from raftsafe.sidecar.settings.notify_rule import VerifyRule
 

@@ -1,7 +1,5 @@
 """Templates that get the sidecar killed neither keep it down, nor stay suspended for good."""
 
-from __future__ import annotations
-
 import json
 import os
 

@@ -1,7 +1,5 @@
 """The names and values of a container's variables."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Fixed examples of each format. tests/model/sidecar checks that real parsers read the output correctly."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """A template fails by its own limit before the container's. The real process reads a cgroup's files from a folder."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

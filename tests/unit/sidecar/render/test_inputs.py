@@ -1,7 +1,5 @@
 """A template is sent fewer secrets only if its result stays the same."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

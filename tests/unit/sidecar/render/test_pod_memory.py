@@ -1,7 +1,5 @@
 """The template process under a real memory limit that it cannot read, like that of a pod."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

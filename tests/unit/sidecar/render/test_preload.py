@@ -1,7 +1,5 @@
 """The template process imports nothing under a memory limit, where an import could be cut short."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Which files are rendered again, from which inputs, and what remains after a failure."""
 
-from __future__ import annotations
-
 import json
 import os
 

@@ -1,7 +1,5 @@
 """What templates may contain. No error message includes a secret value."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Lists and maps in a template are written as JSON, and never in Python's notation."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

@@ -1,7 +1,5 @@
 """A valid environment of a sidecar."""
 
-from __future__ import annotations
-
 GOOD = {
     "SAFE_NODES": "safe-0.safe:8400, [::1]:8401",
     "SAFE_CA_FILE": "/ca",

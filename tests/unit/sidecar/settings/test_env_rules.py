@@ -1,7 +1,5 @@
 """Parsing SAFE_ENV. Each invalid value gets a one-line error with the reason."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar.settings import render_rules

@@ -1,7 +1,5 @@
 """Each invalid setting gets a one-line error that names the variable."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar.settings.environment import ALLOW_DISK, Node, SettingsError, load

@@ -1,7 +1,5 @@
 """Parsing SAFE_NOTIFY. Each invalid value gets a one-line error that quotes it."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar.settings import notify_rule

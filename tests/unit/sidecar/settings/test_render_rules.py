@@ -1,7 +1,5 @@
 """Parsing SAFE_RENDER. Each invalid value gets a one-line error that quotes it."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """SAFE_REPLACE is read back as the webhook wrote it, and nothing in it can name a path outside the volume."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 

@@ -1,7 +1,5 @@
 """Files from editors and shells are decoded by their byte order mark, or rejected with the cause."""
 
-from __future__ import annotations
-
 import codecs
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Programs warn of swap only if it can get their memory. A folder stands in for the kernel's files."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

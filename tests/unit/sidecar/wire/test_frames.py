@@ -1,7 +1,5 @@
 """Frame limits apply before anything is buffered, and the only exception is ProtocolError."""
 
-from __future__ import annotations
-
 import msgpack
 import pytest
 

@@ -1,7 +1,5 @@
 """Each message survives a round trip, and each field is validated."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

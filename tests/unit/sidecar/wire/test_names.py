@@ -1,7 +1,5 @@
 """Which names can become paths."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar.wire import names

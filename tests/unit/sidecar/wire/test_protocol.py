@@ -1,7 +1,5 @@
 """The order of messages, for both the client and the server."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.sidecar.wire import frames

@@ -1,7 +1,5 @@
 """Reason codes do not change by accident, because scripts match on them."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

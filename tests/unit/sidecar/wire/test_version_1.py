@@ -4,8 +4,6 @@ The frames are frozen in tests/vectors/wire_v1.json. test_process.py and test_se
 sockets.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -9,8 +9,6 @@ nothing, gets no slot. A handshake holds its slot only while it is fresh (younge
 until its timeout. Client addresses take turns, and no handshake starts for a client that has already disconnected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

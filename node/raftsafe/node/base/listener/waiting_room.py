@@ -6,8 +6,6 @@ a few hundred silent connections a second from one unprivileged pod would keep e
 served round-robin by address, because in a cluster an address is one pod.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Mapping
 from typing import Final, Generic, TypeVar

@@ -9,8 +9,6 @@ Overlap lets pods accept the old and the new value while a rotation reaches them
 epoch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

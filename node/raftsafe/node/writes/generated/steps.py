@@ -5,8 +5,6 @@ the old value (also after the step CLEANUP, which follows a rollback). During a 
 use: the one on trial, and the settled one that the other pods keep.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 

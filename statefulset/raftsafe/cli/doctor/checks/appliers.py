@@ -1,7 +1,5 @@
 """Checks that appliers can confirm new versions, that no change waits for one, and that they end no login in use."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Checks the canaries. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

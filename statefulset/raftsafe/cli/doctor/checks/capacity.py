@@ -1,7 +1,5 @@
 """Checks how the store fares in a full or busy cluster: node pressure, overload, and its pods' priority."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterator, Sequence
 from typing import Final

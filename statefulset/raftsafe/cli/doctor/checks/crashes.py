@@ -1,7 +1,5 @@
 """Reports the workloads that crash with the newest version of a secret, and pods that hang with an undone one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from raftsafe.cli.doctor.facts import Facts

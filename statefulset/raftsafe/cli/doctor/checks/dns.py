@@ -4,8 +4,6 @@ A failed lookup alone proves nothing: a missing pod has no name, and without ext
 error as when cluster DNS is down. So only names that must exist count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from raftsafe.cli.doctor import outages

@@ -1,7 +1,5 @@
 """Checks whether a certificate in a secret, or a secret's validity window, has ended or ends soon."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Checks that no write can bypass a workload's `hold=yes`. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from raftsafe.cli.doctor.facts import Facts, Unknown

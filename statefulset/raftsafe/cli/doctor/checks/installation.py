@@ -1,7 +1,5 @@
 """Checks what is installed in the cluster: the objects, the Services, the webhook and permissions. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 

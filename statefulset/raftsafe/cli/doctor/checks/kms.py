@@ -1,7 +1,5 @@
 """Checks the KMS that encrypts the identity, the Secret with the root key. Without a plugin there is no finding."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from raftsafe.cli.doctor import commands

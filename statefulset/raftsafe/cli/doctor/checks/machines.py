@@ -6,8 +6,6 @@ An outage is *confirmed* once Kubernetes has marked the node NotReady. `outages.
 first, and those of safe-control second.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 

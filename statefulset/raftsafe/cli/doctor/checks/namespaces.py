@@ -4,8 +4,6 @@ Two cases are only noted, because healthy installations have them too. A secret'
 is shared with others. And a secret is older than its namespace after a restore, as well as after a reuse of the name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping, Sequence
 
 from raftsafe.cli.doctor import commands

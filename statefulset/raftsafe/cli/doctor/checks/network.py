@@ -4,8 +4,6 @@ The usual cause of a failure is a new, changed or deleted NetworkPolicy:
 https://kubernetes.io/docs/concepts/services-networking/network-policies/
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 

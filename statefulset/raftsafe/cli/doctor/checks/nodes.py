@@ -3,8 +3,6 @@
 A node's *skew* is its clock minus the local clock.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

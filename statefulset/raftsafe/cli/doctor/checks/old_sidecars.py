@@ -1,7 +1,5 @@
 """Reports what the sidecars of releases before 0.4.0 cannot do, for the pods that it concerns."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

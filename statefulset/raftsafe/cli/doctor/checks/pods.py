@@ -3,8 +3,6 @@
 A `document` is the StatefulSet or Deployment that owns a pod, and `owner` is its name for kubectl: "statefulset/safe".
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 from typing import Any, Final
 

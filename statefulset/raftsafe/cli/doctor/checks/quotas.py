@@ -3,8 +3,6 @@
 A `resource` is the number of secrets or their bytes. A *share* is the amount of one that is used, with its limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from raftsafe.cli.doctor.facts import Facts, Unknown

@@ -1,7 +1,5 @@
 """Reports workloads that can read more secrets than they could with the Kubernetes Secrets that they replace."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 A running store node has its keys in memory and its volume mounted, so it works on although a new pod would get neither.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

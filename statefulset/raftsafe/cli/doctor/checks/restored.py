@@ -1,7 +1,5 @@
 """Checks for pods with versions that the store has lost, because its volumes were restored from older copies. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from raftsafe.cli.doctor.facts import Facts, Unknown

@@ -1,7 +1,5 @@
 """Checks whether every store node enforces strict reveal, without which a read-only role can read values. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from raftsafe.cli.doctor import commands

@@ -1,7 +1,5 @@
 """Checks generated secrets: their patterns, values and settings, and whether their rotations make progress."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from msgspec import UNSET

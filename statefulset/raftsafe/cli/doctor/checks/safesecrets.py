@@ -1,7 +1,5 @@
 """Checks the status of the SafeSecrets. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 A node keeps a *reserve* of disk space, with which it can still delete secrets when its volume is full.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set

@@ -6,8 +6,6 @@ It does not read the kubelet's `swapBehavior`, and with cgroup v2 only `LimitedS
 whether they can be swapped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reports a rolling update or a scale-down that waits to protect the quorum (controller/quorum/disruptions.py)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -6,8 +6,6 @@ A *former store* is one that was lost and that this store replaces; pods keep it
 knows about the pods whose sidecar is disconnected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Gathers facts about the cluster around the store: its namespaces, the clients' priorities, and signs of overload."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

@@ -4,8 +4,6 @@ A request that fails becomes an Unknown with its reason, so that one refusal doe
 and nothing is created except access reviews.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import dataclasses

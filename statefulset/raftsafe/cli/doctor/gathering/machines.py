@@ -5,8 +5,6 @@ The user may lack permission for any of these requests, so each one can fail sep
 A `machine` is a Kubernetes node. `outages.own_pods` returns the members first, and the pods of safe-control second.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools

@@ -1,7 +1,5 @@
 """Gathers facts about the store's pods and those that wait for it. Each list may be refused separately."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import itertools

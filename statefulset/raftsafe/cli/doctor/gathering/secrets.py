@@ -1,7 +1,5 @@
 """Asks the store about canaries, rotations, appliers, expiries and quotas."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, TypeVar
 

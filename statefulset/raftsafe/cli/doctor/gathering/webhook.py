@@ -2,8 +2,6 @@
 asks it whether it reaches the API server.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Finds the pod templates among the manifests that name another Secret than was meant."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final

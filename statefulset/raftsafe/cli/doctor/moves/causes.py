@@ -1,7 +1,5 @@
 """Builds the findings about one object, so that those with one cause can be reported together. Pure."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 https://kubernetes.io/docs/concepts/policy/resource-quotas/
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from decimal import Decimal
 from typing import Any, Final, NamedTuple

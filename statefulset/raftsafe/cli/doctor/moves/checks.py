@@ -10,8 +10,6 @@ fit the volume, `ipBlock` rules, custom resources other than KEDA's ScaledObject
 Templates need the extra `raftsafe[template]`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Finds the workloads whose service account is a hook. Recreating it at an upgrade ends their pods' tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

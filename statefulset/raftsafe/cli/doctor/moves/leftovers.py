@@ -1,7 +1,5 @@
 """Reports what still reads or writes a Kubernetes Secret that the store is meant to replace."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Describes a Kubernetes object from a manifest or from the cluster, and where its pod template is."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Asks the webhook's own code what it would do with each workload's pods."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Finds the SafeSecrets that a tool will delete or skip, so that pods lose their secret or get another value. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from raftsafe.cli.doctor.finding import Finding

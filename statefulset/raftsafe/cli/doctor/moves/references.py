@@ -1,7 +1,5 @@
 """Finds the references to Kubernetes Secrets in an object."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from typing import Any, Final

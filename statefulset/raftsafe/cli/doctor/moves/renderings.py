@@ -8,8 +8,6 @@ too, and is then missed. Without the right to reveal, only sizes are compared, s
 `safe patch` of the same size.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

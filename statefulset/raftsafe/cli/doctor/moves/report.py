@@ -1,7 +1,5 @@
 """Formats the findings of `safe doctor -f`: each cause once, worst first, then what has passed, then the verdict."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from raftsafe.cli.doctor.finding import Finding

@@ -1,7 +1,5 @@
 """Checks that the quotas which hold the workloads without sidecars also hold them with sidecars. Pure."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

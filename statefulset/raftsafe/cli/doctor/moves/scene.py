@@ -1,7 +1,5 @@
 """Declares what the checks of workloads examine: the cluster as it will be once the manifests are applied."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

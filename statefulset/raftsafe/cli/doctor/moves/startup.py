@@ -1,7 +1,5 @@
 """Checks that a workload's pods are admitted, reach the store, and run their entrypoint."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final

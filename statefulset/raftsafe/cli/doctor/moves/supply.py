@@ -1,7 +1,5 @@
 """Checks that the store has each secret and key that a workload needs, and grants it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

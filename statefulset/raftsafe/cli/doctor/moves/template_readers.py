@@ -3,8 +3,6 @@
 KEDA resolves the variables of one container of what it scales. Flagger copies each Secret for its primary pods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

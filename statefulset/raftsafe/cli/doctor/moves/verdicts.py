@@ -3,8 +3,6 @@
 A policy's message can quote anything in the pod's spec. Only values whose names suggest a credential are hidden.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Final

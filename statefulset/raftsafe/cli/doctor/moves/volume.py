@@ -3,8 +3,6 @@
 The volume holds each secret once, and what replaces a Secret's volume or a container's variables twice more.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the pods that crash with the newest version of a secret, for their Events."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping, Sequence
 from typing import Final
 

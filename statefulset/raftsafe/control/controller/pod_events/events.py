@@ -6,8 +6,6 @@ A *trouble* is one problem of one pod. A *verdict* is the store's answer to whet
 and why not.
 """
 
-from __future__ import annotations
-
 import functools
 import logging
 import time

@@ -1,7 +1,5 @@
 """Builds the Events about logins that a rotation will break. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec.structs import replace

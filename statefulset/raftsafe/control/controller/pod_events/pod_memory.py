@@ -3,8 +3,6 @@
 Every replica of safe-control fills its own memory from the watch of pods, so a change of the leader loses nothing.
 """
 
-from __future__ import annotations
-
 import threading
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Explains to waiting pods why no sidecar can reach the store: no member runs, or cluster DNS is down."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 

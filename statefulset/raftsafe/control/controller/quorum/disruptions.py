@@ -5,8 +5,6 @@ gets the same check, but what cannot be checked is left to the PodDisruptionBudg
 good.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable

@@ -5,8 +5,6 @@ Ready, and that has just reported that it is ready: it votes, has a quorum and a
 responded proves nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 

@@ -9,8 +9,6 @@ update also waits for any other pod that is not ready (disruptions.py), even if 
 https://kubernetes.io/docs/concepts/workloads/controllers/statefulset/#forced-rollback
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

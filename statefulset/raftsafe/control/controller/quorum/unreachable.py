@@ -7,8 +7,6 @@ Every replica does this in its own thread. The holder of the Lease may have fail
 its other tasks can each wait seconds for the failed member.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

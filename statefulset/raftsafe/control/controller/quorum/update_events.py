@@ -5,8 +5,6 @@ The StatefulSet controller's own FailedDelete Event is not enough: its retries s
 Such a wait is a *hold*: the webhook denies the deletion of a running pod until the store can spare it.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Sequence
 

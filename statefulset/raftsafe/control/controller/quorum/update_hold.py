@@ -4,8 +4,6 @@ A webhook denies that deletion until the store can spare the pod (disruptions.py
 and `members` names the pods that it should have.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 

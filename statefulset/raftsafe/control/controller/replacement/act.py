@@ -7,8 +7,6 @@ store has a quorum; it allows deletions for a few seconds. *Steering labels* are
 anti-affinity keeps the new pod away from their Kubernetes nodes or zones.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import time
 from collections.abc import Callable, Container, Iterator

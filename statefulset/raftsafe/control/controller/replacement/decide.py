@@ -11,8 +11,6 @@ The record has the outages, the current replacement, and for each member a *note
 fenced.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import datetime
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 A Kubernetes node is *fenced* if it is known not to run its pods: its Node is deleted or has the out-of-service taint.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final

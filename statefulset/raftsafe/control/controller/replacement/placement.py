@@ -6,8 +6,6 @@ template. A node is *free* if it has no other member and the scheduling constrai
 https://kubernetes.io/docs/concepts/storage/storage-classes/#volume-binding-mode
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reads the members and the cluster around them from the API server, for replacement and for `safe doctor`."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final

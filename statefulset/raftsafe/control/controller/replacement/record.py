@@ -4,8 +4,6 @@ It lets any replica of safe-control, or `safe replace`, take the next step. The 
 of them from replacing two members at once. The field names of Outage and Replacement are stored keys.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Mapping
@@ -88,8 +86,7 @@ class Record:
 
 def _from_json(data_class: Any, values: Mapping[str, Any]) -> Any:
     """Build a dataclass from JSON, converting each field to its type. Keys that a newer release added are ignored."""
-    # Annotations are not evaluated in this module, so each field's type is a string.
-    types: dict[Any, Any] = {"str": str, "bool": bool, "float": _parse_time}
+    types: dict[Any, Any] = {str: str, bool: bool, float: _parse_time}
     return data_class(*(types[field.type](values[field.name]) for field in dataclasses.fields(data_class)))
 
 

@@ -3,8 +3,6 @@
 The record has a *note* for operators about each member that is being replaced or waits for it.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable

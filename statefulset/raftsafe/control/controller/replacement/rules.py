@@ -6,8 +6,6 @@ deletion, which needs a DeletionPermit.
 `facts.write` is a log entry that was committed only to show that the store has a quorum. facts.py defines *fenced*.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -3,8 +3,6 @@
 A running pod keeps its volume mounted, whatever becomes of the PVC and the PersistentVolume.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from raftsafe.control.controller.replacement.facts import Member, affinity, terminating

@@ -3,8 +3,6 @@
 A Kubernetes node is *free* if it has no member and can run one.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 from collections.abc import Iterable, Sequence

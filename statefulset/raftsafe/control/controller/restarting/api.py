@@ -7,8 +7,6 @@ RESTARTED_AT in its pod template, as `kubectl rollout restart` does. Nodes of al
 admission policies allow no other, so it is used even if the workload's manifest sets it too.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final

@@ -5,8 +5,6 @@ new pods. One of its workloads goes first. When the store admits all service acc
 The choice depends only on the cluster and the store, so another safe-control continues where one has stopped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

@@ -5,8 +5,6 @@ to expect that a new pod would connect (`obstacle`), because a rolling update ma
 one restart at most, and its replacement causes none unless its service account is recreated again.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import logging
 import math

@@ -7,8 +7,6 @@ The store and the workload's status can both be unaware of an eviction that has 
 undoes one canary and begins the next. So a workload loses one pod in a pass, and never its last Ready one.
 """
 
-from __future__ import annotations
-
 import itertools
 import logging
 from collections.abc import Iterable, Mapping

@@ -5,8 +5,6 @@ the workload's pause. Their other steps each have a pause of their own, so that 
 restart that follows it, and the first undone version is removed at once.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from raftsafe.control.controller.restarting.pauses import RESET_AFTER_SECONDS, Pauses

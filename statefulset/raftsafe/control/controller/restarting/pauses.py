@@ -10,8 +10,6 @@ So may a rollback, and a write with `--no-canary`, which counts as a rollback he
 paces those, so only a few in a row do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 from dataclasses import dataclass
 from typing import Final

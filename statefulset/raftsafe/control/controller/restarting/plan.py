@@ -5,8 +5,6 @@ also shows whether a new pod could start: it cannot while a secret named in `sec
 a file cannot be rendered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final

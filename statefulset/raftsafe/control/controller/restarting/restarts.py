@@ -22,8 +22,6 @@ A pod that started with the version of an undone canary is *rejected*. A `worklo
 is its API object, and a `moment` is a value of the restart annotation. pauses.py defines *paced* versions.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence, Set

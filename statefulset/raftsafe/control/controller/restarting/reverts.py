@@ -3,8 +3,6 @@
 Each further attempt would start a rollout that replaces nothing, so a change gets only a few.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Set
 from typing import Any, Final, NamedTuple
 

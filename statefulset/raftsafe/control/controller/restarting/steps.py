@@ -3,8 +3,6 @@
 restarts.py explains the causes and the terms.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Any, Final, NamedTuple

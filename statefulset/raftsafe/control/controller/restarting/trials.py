@@ -1,7 +1,5 @@
 """Evicts the pods and restarts the workloads that a canary waits for. restarts.py explains the terms."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 

@@ -4,8 +4,6 @@ While `secret.applying` is set, only the applier gets the newest version, and ap
 `applying.released`.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ A safe-control before 0.11.0 never writes the field, and would give the values o
 base/crd.yaml refuses the key while the field is absent, and lets the spec count as stored only while the field is true.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

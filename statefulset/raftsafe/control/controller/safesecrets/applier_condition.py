@@ -12,8 +12,6 @@ The reason is `NotWaiting` while no version waits, and `InProgress` for the firs
 names the cause, such as `Absent`, or is `Late` if the cause is unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, Final

@@ -9,8 +9,6 @@ Each wave of a canary, and its undoing, is a *step*.
 The store is polled, so a step shorter than 5 s may be only in the audit log.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import time

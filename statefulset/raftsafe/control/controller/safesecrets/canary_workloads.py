@@ -1,7 +1,5 @@
 """Finds the workloads that try a canary's version, so that they can get its Events."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Container, Iterator
 

@@ -1,7 +1,5 @@
 """Describes the changes to a stored secret that its SafeSecret reverts, for Events and for `safe`. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftsafe.control.controller.safesecrets import reconcile

@@ -4,8 +4,6 @@ A hook has to be applied at every deployment that can change its values, and has
 keeps a value that Git no longer has, and `safe rollout status` reports on that. base/deletion.yaml has the same rules.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 

@@ -7,8 +7,6 @@ If a SafeSecret recreates a deleted secret, the store generates new values. The 
 unchanged and the deletion is more than 15 minutes old, as after a restore of etcd.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -11,8 +11,6 @@ attribute, and None clears it.
 https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/ (status, finalizers)
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import math

@@ -5,8 +5,6 @@ Each step is idempotent, and is followed by reading the resource again, since so
 The secret's history *marks* each version that did not pass its canary, or that was *untried* by any pod.
 """
 
-from __future__ import annotations
-
 import logging
 import textwrap
 import time

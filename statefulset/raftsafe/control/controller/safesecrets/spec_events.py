@@ -3,8 +3,6 @@
 Kubernetes does not keep the previous spec, so the status has notes about the last one that the store accepted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -10,8 +10,6 @@ https://github.com/kubernetes-sigs/cli-utils/blob/master/pkg/kstatus/README.md
 Helm fails early on Stalled from 4.1.1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ Of a team's objects, safe-control may list only pods. So it does not see a workl
 account. It looks only in the SafeSecret's namespace, where the Events are.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import logging

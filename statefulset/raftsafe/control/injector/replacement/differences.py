@@ -14,8 +14,6 @@ it in `raftsafe.io/secrets` lifts both restrictions. A template that requires it
 the same effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -14,8 +14,6 @@ arrive at the kubelet's result, although the webhook knows the keys of no Secret
 The kubelet's rules are in makeEnvironmentVariables (pkg/kubelet/kubelet_pods.go).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final

@@ -4,8 +4,6 @@ The launcher reads them from a file, as the container's user. `file-mode` applie
 proves that this user can still read it, because the container could not start otherwise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from raftsafe.control.injector import pods

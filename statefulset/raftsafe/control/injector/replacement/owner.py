@@ -5,8 +5,6 @@ files belong to its own user. That user is root only for files that are not worl
 may read them, or whether a program such as PostgreSQL accepts them. A pod that requires non-root users never gets root.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

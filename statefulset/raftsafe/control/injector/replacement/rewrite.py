@@ -8,8 +8,6 @@ duplicate mount. That cannot happen if its configuration's name sorts before our
 webhook copies replaced variables must start after the sidecar.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Iterator, Mapping

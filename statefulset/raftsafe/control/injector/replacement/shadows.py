@@ -13,8 +13,6 @@ If another webhook edits such a variable or the arguments after the last review,
 in them that has the form of a placeholder is then expanded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

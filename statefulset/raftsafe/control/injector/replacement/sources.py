@@ -1,7 +1,5 @@
 """Finds the entry of `envFrom` or `env` that decides a variable, without searching all of them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

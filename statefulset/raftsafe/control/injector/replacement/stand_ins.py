@@ -10,8 +10,6 @@ names a key that does not exist; a literal would hide the image's value if the s
 A source's *anchor* says where its entry belongs if it has no stand-in, as in a pod that release 0.5.0 has rewritten.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence

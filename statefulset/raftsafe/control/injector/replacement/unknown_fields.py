@@ -1,7 +1,5 @@
 """Finds the fields of replaced references that a newer Kubernetes may have, and that the rewrite drops. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 

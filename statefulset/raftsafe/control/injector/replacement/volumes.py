@@ -4,8 +4,6 @@ The volume becomes empty, and each of its mounts becomes a read-only mount of a 
 kubelet's rules are in pkg/volume/secret and pkg/volume/projected.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final

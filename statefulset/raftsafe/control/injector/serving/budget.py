@@ -4,8 +4,6 @@ A review is linear in the size of its pod, but a limit on that size would deny p
 measures the review itself. It counts CPU time, which neither a busy Kubernetes node nor a CPU limit adds to.
 """
 
-from __future__ import annotations
-
 import gc
 import mmap
 import signal

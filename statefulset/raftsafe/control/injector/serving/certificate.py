@@ -10,8 +10,6 @@ key. Any of those verifies the leaves of all replicas, so it does not matter who
 A KMS does not encrypt that Secret, but no store node or sidecar trusts its CA.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import ssl

@@ -1,7 +1,5 @@
 """Reads the LimitRanges and ResourceQuotas that a new pod has to fit. A pod is injected even if that fails."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import weakref

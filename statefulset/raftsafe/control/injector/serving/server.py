@@ -7,8 +7,6 @@ the ConfigMap `raftsafe-ca`, which has only a public certificate, created in a n
 warns, and does not query the store, so it reveals nothing about secrets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

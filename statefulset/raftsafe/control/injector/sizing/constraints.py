@@ -7,8 +7,6 @@ https://kubernetes.io/docs/concepts/policy/limit-range/
 https://kubernetes.io/docs/tasks/configure-pod-container/assign-pod-level-resources/
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping
 from fractions import Fraction

@@ -7,8 +7,6 @@ A webhook can also leave too little room for the sidecar under a quota or a Limi
 by raising the application's amounts, or by moving the pod into a quota's scope.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -3,8 +3,6 @@
 https://kubernetes.io/docs/concepts/policy/resource-quotas/#quota-scopes
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -11,8 +11,6 @@ cannot lower a pod-level limit below the sidecar's own. From Kubernetes 1.37, an
 containers' total, including the sidecar, so a Guaranteed pod should set it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 

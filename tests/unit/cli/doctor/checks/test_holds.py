@@ -1,7 +1,5 @@
 """Doctor leads to `always_canary` for each secret that a workload with `hold=yes` has."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.cli.doctor.scope import only_in

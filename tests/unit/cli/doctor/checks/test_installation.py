@@ -1,7 +1,5 @@
 """What `safe doctor` says about the objects of an installation: pods that do not start, and what is missing or edited."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """What `safe doctor` says about the KMS."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.cli.doctor import commands

@@ -1,7 +1,5 @@
 """Doctor's check of the Kubernetes nodes. cli/test_machine_away.py tests it through an API server."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

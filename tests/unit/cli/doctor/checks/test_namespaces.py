@@ -1,7 +1,5 @@
 """Secrets and grants whose namespace does not exist."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.cli.doctor.facts import Unknown

@@ -1,7 +1,5 @@
 """Doctor's findings about applications that a signal would not reach."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """Doctor warns about an older sidecar only where its pod would gain from a newer one."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.cli.doctor.findings import examine

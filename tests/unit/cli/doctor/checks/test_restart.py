@@ -1,7 +1,5 @@
 """What `safe doctor` says if a running store could not start again, or if its nodes' own tokens are rejected."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

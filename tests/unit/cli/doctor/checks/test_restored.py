@@ -1,7 +1,5 @@
 """A connected pod with a version that the store has lost is not called up to date."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.model.api.answers import Secret

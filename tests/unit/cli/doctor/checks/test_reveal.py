@@ -1,7 +1,5 @@
 """Doctor reports strict reveal as the nodes enforce it, and so does its account of the user's permissions."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import UNSET
 from msgspec.structs import replace

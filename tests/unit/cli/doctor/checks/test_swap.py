@@ -1,7 +1,5 @@
 """Doctor names the store's pods that can get swap."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.cli.doctor.findings import examine

@@ -1,7 +1,5 @@
 """Doctor reports a rolling update that waits, and only one that does."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -2,8 +2,6 @@
 nothing reachable.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """What `safe doctor` finds out about pods that have not started."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`safe doctor` does not succeed if one of its requests went unanswered. A missing permission is no such case."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from types import SimpleNamespace

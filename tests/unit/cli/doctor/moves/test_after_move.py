@@ -1,7 +1,5 @@
 """What `safe doctor -n` tells a team that has just moved a release."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """`safe doctor -f` counts whole workloads against quotas, and their secrets against the volume."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

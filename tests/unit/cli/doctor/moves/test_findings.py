@@ -1,7 +1,5 @@
 """A finding means that something is wrong: what a correct move may contain, and the mistakes that look like it."""
 
-from __future__ import annotations
-
 import base64
 import json
 import random

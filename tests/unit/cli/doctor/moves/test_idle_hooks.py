@@ -1,7 +1,5 @@
 """A hook that an installation or an upgrade does not run can neither fail its check nor help it to pass."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

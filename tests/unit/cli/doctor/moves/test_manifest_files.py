@@ -1,7 +1,5 @@
 """Any input of `safe doctor -f` ends in findings or in an error with its place, and never shows a Secret's value."""
 
-from __future__ import annotations
-
 import copy
 import json
 

@@ -1,7 +1,5 @@
 """The checks of workloads, from the text of manifests to the findings."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

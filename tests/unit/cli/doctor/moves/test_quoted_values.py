@@ -1,7 +1,5 @@
 """A policy's message can quote the pod of a dry run, and with it whatever the chart has copied there."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

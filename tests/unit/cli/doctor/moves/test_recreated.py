@@ -1,7 +1,5 @@
 """Doctor names a SafeSecret that its tool will recreate, before that withdraws the secret."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

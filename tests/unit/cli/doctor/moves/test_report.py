@@ -1,7 +1,5 @@
 """The text of `safe doctor -f` is short if it passes, and otherwise names each cause once."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.cli.doctor.egress import Destination

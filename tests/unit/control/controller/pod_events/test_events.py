@@ -2,8 +2,6 @@
 tests the whole process.
 """
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A running member is updated only on proof that the store can spare it, and a drain is never blocked for good."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

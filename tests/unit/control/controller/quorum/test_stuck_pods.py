@@ -1,7 +1,5 @@
 """Which pods and PVCs are recreated after an installation is corrected."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

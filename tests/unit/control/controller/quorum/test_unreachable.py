@@ -1,7 +1,5 @@
 """The pod of an unreachable member is marked not ready, with the permissions that the manifests grant."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from types import SimpleNamespace

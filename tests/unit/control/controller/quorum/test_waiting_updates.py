@@ -1,7 +1,5 @@
 """safe-control reports why an update waits, and continues it while the StatefulSet controller backs off."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

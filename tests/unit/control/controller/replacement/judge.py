@@ -1,7 +1,5 @@
 """Checks each of safe-control's deletions against the true state of the cluster."""
 
-from __future__ import annotations
-
 from raftsafe.kube.scheduling import OUT_OF_SERVICE
 
 from .world import WAIT, World

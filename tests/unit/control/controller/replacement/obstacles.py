@@ -1,7 +1,5 @@
 """The conditions in a cluster that prevent the replacement of a member."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

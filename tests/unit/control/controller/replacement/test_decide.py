@@ -1,7 +1,5 @@
 """What safe-control and `safe replace` do in each kind of cluster, and what they say when they do nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Drains: replacing every machine needs no person, and a reboot costs no volume. Every deletion is judged."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -2,8 +2,6 @@
 state of the cluster, and the store must end healthy.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The report that a restart would lose the volumes of a quorum, from which RaftsafeCannotRestart fires."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

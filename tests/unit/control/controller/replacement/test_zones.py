@@ -1,7 +1,5 @@
 """Replacement in clusters with zones, required spread and anti-affinity, and the report of a majority in one zone."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any

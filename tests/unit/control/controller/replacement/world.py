@@ -2,8 +2,6 @@
 scheduler that picks the worst allowed node, and the store's quorum, and enforces the manifests' RBAC.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import datetime

@@ -1,7 +1,5 @@
 """Workloads that safe-control restarts for canaries and logins, with a real admin API and the installation's RBAC."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.control.controller.restarting.plan import RESTARTED_AT

@@ -1,7 +1,5 @@
 """A workload that safe-control restarts after a change, with the rights that `--restart-workloads` gives."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Restarts for canaries, undone canaries, rotations and appliers, with a real admin API and the installation's RBAC."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import os

@@ -1,7 +1,5 @@
 """Restarts for running pods that are not connected: with the real client, a real admin API and the real rights."""
 
-from __future__ import annotations
-
 import dataclasses
 import time
 from typing import Any

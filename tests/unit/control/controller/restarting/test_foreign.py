@@ -1,7 +1,5 @@
 """A secret from another namespace skips a workload's back-off only if its pods name it. The clock stands still."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.control.controller.restarting.foreign import ForeignSteps

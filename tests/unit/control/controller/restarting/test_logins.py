@@ -1,7 +1,5 @@
 """Restarts of workloads whose login has ended, with a real admin API. The controller's clock stands still."""
 
-from __future__ import annotations
-
 import pytest
 
 from .canary_restarts import OTHER, SECRET, SECRETS, server, shop, start_control

@@ -1,7 +1,5 @@
 """Which restarts may skip the pause of their workload."""
 
-from __future__ import annotations
-
 from raftsafe.control.controller.restarting.pauses import MAX_ROLLBACKS, MIN_PAUSE_SECONDS, RESET_AFTER_SECONDS, Pauses
 
 

@@ -1,7 +1,5 @@
 """What safe-control does about pods that are not Ready, and what keeps it from leaving a workload without one."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.node.store.canary import FirstPod

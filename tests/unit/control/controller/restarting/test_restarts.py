@@ -1,8 +1,6 @@
 """Workloads that are restarted after a change: with the real client, a real store's admin API, and the rights that an
 installation with `--restart-workloads` gives."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

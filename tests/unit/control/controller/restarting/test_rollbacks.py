@@ -1,7 +1,5 @@
 """Restarts in an emergency, with a real admin API. The controller's clock stands still, so no pause ever ends."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.control.controller.restarting.pauses import MAX_ROLLBACKS

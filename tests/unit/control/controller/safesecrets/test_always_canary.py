@@ -1,7 +1,5 @@
 """A SafeSecret follows the canary that its secret requires, even if a later spec forgets to ask for it."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.cli.commands.seal import manifest

@@ -1,7 +1,5 @@
 """The status and the Events of a SafeSecret that has an applier, against a real admin API."""
 
-from __future__ import annotations
-
 import os
 import time
 

@@ -1,7 +1,5 @@
 """The Events of a canary: the real client and a real store's admin API, with the rights that the manifests give."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """What a manifest means in each namespace, and what a deployment tool and its user are told about it."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

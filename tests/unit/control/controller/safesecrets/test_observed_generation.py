@@ -1,7 +1,5 @@
 """The status of a SafeSecret follows its spec, even if the store needs no change."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.control.controller.safesecrets import reconcile

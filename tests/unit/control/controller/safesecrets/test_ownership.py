@@ -1,7 +1,5 @@
 """Deleting and recreating a SafeSecret, with a real admin API and the manifests' permissions."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 

@@ -1,7 +1,5 @@
 """The reconcile decision. From any state of the store and the resource, it converges and stays there."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Durations, times and warnings of a SafeSecret with generated fields, against a real admin API."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.control.controller.safesecrets.secrets import SecretReconciler

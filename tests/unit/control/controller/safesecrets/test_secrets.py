@@ -2,8 +2,6 @@
 permissions. controller/test_run.py tests the whole lifecycle.
 """
 
-from __future__ import annotations
-
 import sys
 from datetime import UTC, datetime, timedelta
 from typing import Any

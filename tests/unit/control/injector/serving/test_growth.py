@@ -1,7 +1,5 @@
 """Work is linear in the size of a pod, and no review takes more than its share of the webhook."""
 
-from __future__ import annotations
-
 import json
 import signal
 import sys

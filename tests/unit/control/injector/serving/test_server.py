@@ -1,7 +1,5 @@
 """The webhook's connections, on loopback and in simulated time."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client

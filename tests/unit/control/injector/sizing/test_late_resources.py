@@ -1,7 +1,5 @@
 """A webhook that runs after raftsafe's changes the pod's resources, as the Vertical Pod Autoscaler and a mesh do."""
 
-from __future__ import annotations
-
 import copy
 
 import pytest

@@ -1,7 +1,5 @@
 """The sidecar's requests and limits. tests/process/cluster/test_admission.py has a real API server judge them."""
 
-from __future__ import annotations
-
 import copy
 import random
 

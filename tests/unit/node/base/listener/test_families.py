@@ -1,7 +1,5 @@
 """A listener on all addresses serves IPv4 and IPv6, and works where IPv6 is turned off."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

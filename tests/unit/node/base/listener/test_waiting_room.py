@@ -1,7 +1,5 @@
 """Waiting connections are served in turns by address, and the number of silent ones is bounded."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule

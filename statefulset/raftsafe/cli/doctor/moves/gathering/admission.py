@@ -1,7 +1,5 @@
 """Sends each pod of the manifests, and its twin, as a server-side dry run, and reads what quotas are counted with."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Builds the pod that a workload's controller would submit, and its twin without raftsafe. Pure."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from raftsafe.cli.doctor.moves.objects import Object, dig

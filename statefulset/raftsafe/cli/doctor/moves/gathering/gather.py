@@ -1,7 +1,5 @@
 """Reads the workloads, what surrounds them, and the metadata of their secrets. Each list may be refused separately."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reads the values with which a replaced Secret among the manifests is compared. It returns only verdicts."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping, Sequence
 from typing import Any

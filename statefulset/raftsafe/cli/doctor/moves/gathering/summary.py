@@ -1,7 +1,5 @@
 """Reduces a live object to what the checks of workloads read. A check that reads another field must add it here."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from raftsafe.cli.doctor.moves.objects import Object

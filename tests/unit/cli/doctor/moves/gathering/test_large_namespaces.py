@@ -1,7 +1,5 @@
 """What `safe doctor` keeps of a namespace with large objects, and what it says about the rest."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import tracemalloc

@@ -1,7 +1,5 @@
 """A SafeSecret is often in a file without workloads, such as the one that `safe seal` prints."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftsafe.install.installation import CONTROL_SELECTOR

@@ -1,7 +1,5 @@
 """A workload that names no secret can get all its secrets from other namespaces."""
 
-from __future__ import annotations
-
 import json
 
 import pytest
