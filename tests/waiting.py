@@ -7,14 +7,13 @@ import asyncio
 import inspect
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
-Result = TypeVar("Result")
 Description = str | Callable[[], object]
 """What is awaited. A function is called only on failure, so it can describe the state at that time."""
 
 
-def poll(
+def poll[Result](
     condition: Callable[[], Result],
     *,
     accept: Callable[[Result], object] = bool,
@@ -28,7 +27,7 @@ def poll(
     return result
 
 
-def until(
+def until[Result](
     condition: Callable[[], Result | None],
     what: Description = "the condition",
     *,
@@ -74,7 +73,7 @@ async def eventually(
         await asyncio.sleep(pause)
 
 
-def with_growing_timeout(attempt: Callable[[float], Result], accept: Callable[[Result], object]) -> Result:
+def with_growing_timeout[Result](attempt: Callable[[float], Result], accept: Callable[[Result], object]) -> Result:
     """Call `attempt` with ever longer timeouts, and return the first result that `accept` takes, or the last.
 
     It is for a call that always lasts its whole timeout, but must get a response before that, also on a slow machine.

@@ -11,12 +11,10 @@ import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from . import table
 from .table import Line
-
-Plan = TypeVar("Plan", bound=Any)
 
 
 class LeftOut(Exception):
@@ -55,7 +53,7 @@ def describe_machine(about: Mapping[str, Any]) -> str:
     )
 
 
-def run_rows(
+def run_rows[Plan: Any](
     description: str,
     rows: Mapping[str, Callable[[Plan, Callable[[str], None]], list[Line]]],
     full: Plan,

@@ -1,16 +1,14 @@
 """Asks all running nodes. `DevCluster.ask` and `status` leave out a node that needs more than a second to answer."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from raftsafe.dev.harness import READY_TIMEOUT_SECONDS, DevCluster
 
 from ..waiting import poll
 
-Data = TypeVar("Data")
 
-
-def from_all(cluster: DevCluster, ask: Callable[[], dict[str, Data]]) -> dict[str, Data]:
+def from_all[Data](cluster: DevCluster, ask: Callable[[], dict[str, Data]]) -> dict[str, Data]:
     """The first result of `ask` that has an answer from every running node. Raises DevError."""
 
     def look() -> tuple[dict[str, Data], list[str]]:

@@ -9,7 +9,7 @@ least a second. It is shown in its stored form, so `1h30m` becomes `90m`.
 
 import contextlib
 import re
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -22,8 +22,6 @@ ATTRIBUTES: Final = ("rotate_every", "overlap")
 MAX_COUNT: Final = 999_999
 """The largest number in a stored duration."""
 EXPECTED: Final = "expected a duration of at least 1s, such as 30d, 1h30m or 720h0m0s"
-
-AnyAttributes = TypeVar("AnyAttributes", bound=Attributes)
 
 
 def to_stored(text: str) -> str:
@@ -62,7 +60,7 @@ def normalize_body(body: dict[str, Any]) -> None:
                     secret[name] = to_stored(secret[name])
 
 
-def spelled_like(change: AnyAttributes, current: Attributes) -> AnyAttributes:
+def spelled_like[AnyAttributes: Attributes](change: AnyAttributes, current: Attributes) -> AnyAttributes:
     """Return `change`, but with the stored spelling of each duration whose length it does not change.
 
     A request for 720h therefore does not count as a change of a stored 30d.

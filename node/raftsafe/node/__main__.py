@@ -15,7 +15,7 @@ import signal
 import sys
 from collections.abc import Coroutine
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import uvloop
 
@@ -42,8 +42,6 @@ EXIT_FATAL = 70  # EX_SOFTWARE
 EXIT_TERMINATED = 128 + signal.SIGTERM
 RESTART = -1  # not a real exit code: the process executes itself again
 TERMINATION_LOG = Path("/dev/termination-log")
-
-Result = TypeVar("Result")
 
 
 def harden() -> list[str]:
@@ -103,7 +101,7 @@ def set_up_audit(loaded: settings.Settings, clock: Clock) -> None:
     audit_log.install(loaded.name, identity.load(loaded.identity_dir).audit_key, streams, clock)
 
 
-def run_event_loop(coroutine: Coroutine[Any, Any, Result]) -> Result:
+def run_event_loop[Result](coroutine: Coroutine[Any, Any, Result]) -> Result:
     """Run a coroutine in a new event loop whose unhandled errors are logged without their messages."""
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.get_loop().set_exception_handler(unhandled.log_loop_error)

@@ -9,13 +9,12 @@ password early, once the secret has an applier and no canary. `safe rotate --now
 
 from collections.abc import Container, Sequence
 from enum import Enum, auto
-from typing import Final, TypeVar
+from typing import Final
 
 ROOM: Final = 2
-Key = TypeVar("Key")
 
 
-def two_of(slots: Sequence[Key], on_server: Container[Key], proven: Container[Key]) -> list[Key]:
+def two_of[Key](slots: Sequence[Key], on_server: Container[Key], proven: Container[Key]) -> list[Key]:
     """Return the passwords to have if a version has three. `slots` has the previous, the current and the next one.
 
     The store releases no version that the applier has not confirmed, so pods use only what the server has. If it has
@@ -36,14 +35,14 @@ class Step(Enum):
     """DISCARD OLD PASSWORD: ends the secondary password."""
 
 
-def step_to_add(primary: Key | None, secondary: Key | None, wanted: Container[Key]) -> Step:
+def step_to_add[Key](primary: Key | None, secondary: Key | None, wanted: Container[Key]) -> Step:
     """Return how to add one of at most two wanted passwords. None stands for an empty slot."""
     if primary is None:  # the server refuses to retain an empty password
         return Step.REPLACE
     return Step.RETAIN if primary in wanted or secondary is None else Step.REPLACE
 
 
-def steps_to_end(key: Key, primary: Key | None, secondary: Key | None) -> list[Step]:
+def steps_to_end[Key](key: Key, primary: Key | None, secondary: Key | None) -> list[Step]:
     """Return how to end a password of an account whose other one is wanted. REPLACE sets that other one."""
     if key == primary:
         return [Step.REPLACE] if secondary is None else [Step.REPLACE, Step.DISCARD]

@@ -6,7 +6,7 @@ know `blank_fields`, and a client-side dry run sends no write. The check then ru
 
 import contextlib
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
@@ -95,10 +95,11 @@ def _first_overwritten_field(client: Client, name: str, blank_values: Mapping[st
 
 
 # Released names, which raftsafe itself no longer uses.
-Write = TypeVar("Write", Put, Patch)
 
 
-def send(client: Client, route: routes.Route[Write, Any, Written], name: str, body: Write) -> Written:
+def send[Write: (Put, Patch)](
+    client: Client, route: routes.Route[Write, Any, Written], name: str, body: Write
+) -> Written:
     """Send a put or a patch, also to a node that does not know `blank_fields`. Raises ClientError.
 
     If the node rejects that key, the check runs here, and the request is sent again without it.

@@ -3,7 +3,7 @@
 import os
 import sys
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal
 
 import click
 
@@ -18,9 +18,6 @@ if TYPE_CHECKING:
     from raftsafe.client.http import Client
 
 
-Function = TypeVar("Function", bound=Callable[..., Any])
-
-
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON, errors too (on standard error).")
 
 
@@ -32,7 +29,7 @@ class Seconds(click.FloatRange):
         return super().convert(value if nanoseconds is None else nanoseconds / duration.SECOND, param, ctx)
 
 
-def custom_timeout_option(
+def custom_timeout_option[Function: Callable[..., Any]](
     help_text: str, default: float = 60.0, maximum: float = 86_400
 ) -> Callable[[Function], Function]:
     return click.option(
@@ -66,7 +63,7 @@ key_option = click.option(
 yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation. Required without a terminal.")
 
 
-def grants_option(help_text: str) -> Callable[[Function], Function]:
+def grants_option[Function: Callable[..., Any]](help_text: str) -> Callable[[Function], Function]:
     """Return the --for option, which names the workloads that get a secret."""
     return click.option(
         "--for",
@@ -89,7 +86,7 @@ pause_option = click.option(
 )
 
 
-def combine(*decorators: Callable[[Any], Any]) -> Callable[[Function], Function]:
+def combine[Function: Callable[..., Any]](*decorators: Callable[[Any], Any]) -> Callable[[Function], Function]:
     """Combine several option decorators into one. --help lists the options in this order."""
 
     def decorate(function: Function) -> Function:

@@ -5,17 +5,14 @@ invent those that an older node lacks.
 """
 
 import json
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from raftsafe.client.errors import UNAVAILABLE, ClientError
 
-Decoded = TypeVar("Decoded")
-Struct = TypeVar("Struct", bound=msgspec.Struct)
 
-
-def decode(data: object, kind: type[Decoded], sender: str) -> Decoded:
+def decode[Decoded](data: object, kind: type[Decoded], sender: str) -> Decoded:
     """Convert parsed JSON to the type `kind`. Raises ClientError, which names the field but never its value."""
     try:
         decoded = msgspec.convert(data, kind)
@@ -54,7 +51,7 @@ def to_json(answer: msgspec.Struct) -> dict[str, Any]:
     return data
 
 
-def amended(answer: Struct, **changes: Any) -> Struct:
+def amended[Struct: msgspec.Struct](answer: Struct, **changes: Any) -> Struct:
     """Return a copy of a struct with some fields changed, both in the struct and in its attached JSON."""
     copy = msgspec.structs.replace(answer, **changes)
     vars(copy)["json"] = to_json(answer) | msgspec.to_builtins(changes)

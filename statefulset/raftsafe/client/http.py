@@ -15,7 +15,7 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 import msgspec
@@ -68,13 +68,8 @@ APPLY_PATH = routes.APPLY.path
 """The path of apply. Its body comes from a file, so its errors name keys instead of options."""
 
 
-Body = TypeVar("Body")
-Query = TypeVar("Query", bound=Request)
-Data = TypeVar("Data")
-
-
 @dataclasses.dataclass(repr=False)
-class Answer(Generic[Data]):
+class Answer[Data]:
     """A successful (2xx) response."""
 
     data: Data
@@ -96,7 +91,7 @@ def _params(query: Request | None) -> dict[str, str]:
     return {key: value if isinstance(value, str) else json.dumps(value) for key, value in given.items()}
 
 
-def _typed(route: Route[Any, Any, Data], answer: Answer[Any]) -> Answer[Data]:
+def _typed[Data](route: Route[Any, Any, Data], answer: Answer[Any]) -> Answer[Data]:
     """Decode a response's JSON into the route's response type. Raises ClientError."""
     return dataclasses.replace(answer, data=decode(answer.data, route.answer, answer.server))
 
@@ -143,7 +138,7 @@ class Client:
             servers = dict.fromkeys((*self.connection.servers, *(f"https://{member}" for member in members)))
             self.connection = dataclasses.replace(self.connection, servers=tuple(servers))
 
-    def get(
+    def get[Query: Request, Data](
         self, route: Route[Nothing, Query, Data], name: str = "", query: Query | None = None, *, patient: bool = False
     ) -> Answer[Data]:
         """Send a GET request for a route, and decode the response. Retries and errors are those of `read`."""
@@ -157,7 +152,7 @@ class Client:
             prepare_decoding(route.answer)
             self.connection.token()
 
-    def get_each(
+    def get_each[Query: Request, Data](
         self,
         route: Route[Nothing, Query, Data],
         name: str = "",
@@ -186,7 +181,7 @@ class Client:
                 return
             query = msgspec.structs.replace(query, after=page.data.next)
 
-    def send(
+    def send[Body, Query: Request, Data](
         self, route: Route[Body, Query, Data], name: str = "", body: Body | None = None, query: Query | None = None
     ) -> Data:
         """Send a change, as `change` does, and decode the response.
@@ -201,11 +196,11 @@ class Client:
         except ClientError as error:
             raise unknown_outcome(path, error.message, error.code, error.exit_code) from None
 
-    def dry_run(self, route: Route[Body, Query, Data], body: Body, query: Query) -> Data:
+    def dry_run[Body, Query: Request, Data](self, route: Route[Body, Query, Data], body: Body, query: Query) -> Data:
         """Send a request whose query asks the store to change nothing. Raises ClientError as `read` does."""
         return _typed(route, self._call(route.method, route.path, _params(query), body, patient=True)).data
 
-    def download(
+    def download[Query: Request](
         self, route: Route[Nothing, Query, bytes], take: Callable[[Iterator[bytes]], None], query: Query | None = None
     ) -> Answer[None]:
         """Stream the response to `take`. Raises ClientError as `read` does.
@@ -214,7 +209,9 @@ class Client:
         """
         return self._transfer(route.method, route.path, _params(query), None, take)
 
-    def upload(self, route: Route[bytes, Query, Data], body: Upload, query: Query | None = None) -> Data:
+    def upload[Query: Request, Data](
+        self, route: Route[bytes, Query, Data], body: Upload, query: Query | None = None
+    ) -> Data:
         """Stream a request body, and decode the response. Raises ClientError as `read` does.
 
         If the connection breaks, the body is sent again from its start, so the request must be safe to repeat.

@@ -12,7 +12,7 @@ get it.
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftsafe.client.decoding import amended, to_json
 from raftsafe.client.failures import unavailable
@@ -35,8 +35,6 @@ from raftsafe.model.api.answers import Rollout as NodeRollout
 from raftsafe.sidecar.wire import reasons
 from raftsafe.terminal import output
 
-Data = TypeVar("Data")
-Report = TypeVar("Report", Sidecar, Standing)
 Key = tuple[str, str, str]
 OLD_STORE: Final = "that needs store nodes of 0.5.0 or later"
 """Why an older store does not list pods. No wait would change that."""
@@ -58,7 +56,7 @@ def few_pods(names: Sequence[str], most: int) -> str:
     return ", ".join(filter(None, (output.few(shown, most), f"{hidden} in other namespaces" if hidden else "")))
 
 
-def split(results: Sequence[Answer[Data] | Failure]) -> tuple[list[Answer[Data]], list[Failure]]:
+def split[Data](results: Sequence[Answer[Data] | Failure]) -> tuple[list[Answer[Data]], list[Failure]]:
     """Separate the answers from the failures. Raises ClientError (unavailable) if there is no answer."""
     answers = [result for result in results if isinstance(result, Answer)]
     failures = [result for result in results if not isinstance(result, Answer)]
@@ -72,7 +70,7 @@ def unreachable(failures: Sequence[Failure]) -> list[dict[str, str]]:
     return [{"server": failure.server, "code": failure.code, "message": failure.message} for failure in failures]
 
 
-def sidecars(receipts: Iterable[Report]) -> list[Report]:
+def sidecars[Report: (Sidecar, Standing)](receipts: Iterable[Report]) -> list[Report]:
     """Choose one report for each pod, and return them sorted by pod.
 
     A connected pod's report wins over a node's record of a disconnected one. Among connected ones, a report with a

@@ -6,12 +6,9 @@ concurrent.futures cannot abandon a call: it joins its threads when the process 
 import threading
 import time
 from collections.abc import Callable, Iterable
-from typing import Generic, TypeVar
-
-Result = TypeVar("Result")
 
 
-class BackgroundCall(Generic[Result]):
+class BackgroundCall[Result]:
     """A call that starts at once in a background thread. The process does not wait for it on exit."""
 
     def __init__(self, call: Callable[[], Result]) -> None:
@@ -40,6 +37,6 @@ class BackgroundCall(Generic[Result]):
         return otherwise if self._thread.is_alive() else self.result()
 
 
-def run_concurrently(calls: Iterable[Callable[[], Result]]) -> list[Result]:
+def run_concurrently[Result](calls: Iterable[Callable[[], Result]]) -> list[Result]:
     """Run the calls concurrently, and return their results in order. Raise the exception of the first that failed."""
     return [task.result() for task in [BackgroundCall(call) for call in calls]]

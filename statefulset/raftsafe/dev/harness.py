@@ -22,7 +22,7 @@ from typing import Any, Final
 from raftsafe.client.connection import Connection
 from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import ClientError
-from raftsafe.client.http import Answer, Client, Data
+from raftsafe.client.http import Answer, Client
 from raftsafe.dev import claims, folders, ports, programs, reviews
 from raftsafe.dev.errors import DevError
 from raftsafe.dev.issuer import ADMIN, ROLE_ACCOUNTS, Issuer
@@ -309,7 +309,7 @@ class DevCluster:
         self._closing.callback(client.__exit__)
         return client
 
-    def ask(
+    def ask[Data](
         self, route: routes.Route[Nothing, Nothing, Data], name: str = "", client: Client | None = None
     ) -> dict[str, Data]:
         """Send a GET request to every node, and return the responses by node name. Unreachable nodes are left out.

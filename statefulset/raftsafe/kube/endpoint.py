@@ -18,7 +18,7 @@ import time
 from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 from urllib.parse import SplitResult, quote, unquote, urljoin, urlsplit
 
 from raftsafe.kube.errors import ForbiddenError
@@ -45,9 +45,6 @@ class Answer(Protocol):
     @property
     def headers(self) -> Any: ...
     def close(self) -> None: ...
-
-
-Response = TypeVar("Response", bound=Answer)
 
 
 class Login:
@@ -157,7 +154,7 @@ class Endpoint:
                     self._authority = authority
                     self._context = None
 
-    def exchange(
+    def exchange[Response: Answer](
         self,
         send: Callable[[str, str, list[tuple[str, str]], bytes | None], Response],
         method: str,

@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from .admission import admission
 from .differences import Difference, InAdmission, InStore
@@ -15,7 +14,6 @@ from .pods import Case
 from .scripts import Script
 from .store import NOTHING, Store
 
-Input = TypeVar("Input")
 Sources = Mapping[str, Path]
 """The files of the commits "old" and "new"."""
 IsAllowed = Callable[[Difference], object]
@@ -30,7 +28,7 @@ class Result:
     differences: list[Difference]
 
 
-def _until_stopped(inputs: Iterable[Input]) -> Iterator[Input]:
+def _until_stopped[Input](inputs: Iterable[Input]) -> Iterator[Input]:
     for each in inputs:
         if stopping.is_set():
             raise InterruptedError

@@ -8,7 +8,7 @@ nothing else, so that losing the majority does not restart the remaining nodes. 
 leadership, lag and sizes are useful to an attacker.
 """
 
-from typing import Any, Final, Generic, Literal, TypeVar
+from typing import Any, Final, Literal
 
 from msgspec import Struct
 
@@ -20,10 +20,6 @@ from raftsafe.model.api import requests as r
 from raftsafe.model.api.answers_consumers import Consumers
 from raftsafe.model.api.requests import MAX_BODY_BYTES, Ignored, Nothing, Request
 from raftsafe.model.basic import MAX_BATCH
-
-Body = TypeVar("Body")
-Query = TypeVar("Query", bound=Request)
-Answer = TypeVar("Answer")
 
 SECRETS: Final = "safesecrets"
 CLUSTERS: Final = "safeclusters"
@@ -79,7 +75,7 @@ GET_VALUE.
 LIST_SIDECARS: Final = Need("list", CLUSTERS, "sidecars", "cluster")
 
 
-class Route(Struct, Generic[Body, Query, Answer], frozen=True):
+class Route[Body, Query: Request, Answer](Struct, frozen=True):
     """One operation of the admin API."""
 
     method: str

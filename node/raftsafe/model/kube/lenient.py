@@ -4,7 +4,7 @@ import contextlib
 import functools
 from collections.abc import Mapping
 from types import UnionType
-from typing import Any, TypeVar, get_args, get_origin
+from typing import Any, get_args, get_origin
 
 import msgspec
 
@@ -13,11 +13,10 @@ class Part(msgspec.Struct, frozen=True, rename="camel", gc=False):
     """The fields that are read of an object, or of a part of one. Each needs a default. All others are dropped."""
 
 
-AnyPart = TypeVar("AnyPart", bound=Part)
 _fields = functools.cache(msgspec.structs.fields)
 
 
-def convert(document: object, kind: type[AnyPart]) -> AnyPart:
+def convert[AnyPart: Part](document: object, kind: type[AnyPart]) -> AnyPart:
     """Return the document as a struct, or itself if it is one. A value of the wrong type counts as absent."""
     return _converted(document, kind) or kind()
 

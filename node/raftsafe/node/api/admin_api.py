@@ -7,7 +7,7 @@ only the rules of its level, so this module makes the checks that older levels l
 import functools
 import inspect
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, Generic
+from typing import Any, Final
 
 import msgpack
 import msgspec
@@ -15,7 +15,8 @@ from aiohttp import web
 
 from raftsafe.model.api.answers_changes import EFFECTS, Written
 from raftsafe.model.api.queries import ReadQuery
-from raftsafe.model.api.routes import UPDATE_CLUSTER, Body, Query
+from raftsafe.model.api.requests import Request
+from raftsafe.model.api.routes import UPDATE_CLUSTER
 from raftsafe.model.errors import Rejected, Retry, level_too_low
 from raftsafe.model.levels import Level
 from raftsafe.model.quota import OWN
@@ -47,7 +48,7 @@ CommandBuilder = Callable[[Origin], commands.Command | Awaitable[commands.Comman
 """Builds a command from the local copy, or returns None if there is nothing to change."""
 
 
-class Call(Generic[Body, Query]):
+class Call[Body, Query: Request]:
     """A decoded request, as a handler receives it."""
 
     __slots__ = ("body", "data", "name", "query", "request")

@@ -4,8 +4,6 @@ Nothing after that can tell the difference, so the attribute adds no stage to a 
 node/store/rules.py. node/store/canary_requirement.py has the store's part.
 """
 
-from typing import TypeVar
-
 from msgspec.structs import replace
 
 from raftsafe.model.api.answers_changes import CANARY_ADDED, AppliedSecret, ContentWarning, Written
@@ -14,9 +12,6 @@ from raftsafe.model.errors import Rejected
 from raftsafe.node.store import commands
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.rules import Action, Fate, state_of
-
-_Body = TypeVar("_Body", Put, Patch, Declared)
-_Answer = TypeVar("_Answer", Written, AppliedSecret)
 
 
 def is_required(record: Record | None) -> bool:
@@ -28,7 +23,7 @@ def lacks_canary(record: Record | None, body: Put | Patch | Declared) -> bool:
     return record is not None and body.lacks_canary(record.attributes)
 
 
-def as_required(record: Record | None, body: _Body) -> _Body:
+def as_required[Body: (Put, Patch, Declared)](record: Record | None, body: Body) -> Body:
     """Return the request with the canary that the secret requires. Raises Rejected as `with_removal` does."""
     body = with_removal(record, body)
     if lacks_canary(record, body):
@@ -36,7 +31,7 @@ def as_required(record: Record | None, body: _Body) -> _Body:
     return body
 
 
-def with_removal(record: Record | None, body: _Body) -> _Body:
+def with_removal[Body: (Put, Patch, Declared)](record: Record | None, body: Body) -> Body:
     """Return the request with a removal of `always_canary` as the store needs it: False, or None if it has no effect.
 
     Raises Rejected for a put, and for a patch of fields. Generated clients send their defaults with each write, and
@@ -83,7 +78,7 @@ def _skipping_canary(part: commands.Part) -> commands.Part:
     return part
 
 
-def with_warning(answer: _Answer) -> _Answer:
+def with_warning[Answer: (Written, AppliedSecret)](answer: Answer) -> Answer:
     """Tell a caller whose write got a canary that pods may not have the value yet, unless no canary has begun.
 
     Only the leader finds out later whether a pod can test the value. A `safe` before 0.11.0 does not ask, and prints

@@ -6,7 +6,7 @@ These requests have no overall deadline. They fail only if the transfer stalls.
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from aiohttp import web
 from msgspec.structs import asdict
@@ -32,8 +32,6 @@ READ_CHUNK_BYTES: Final = 32 << 10
 """Holds about 170 small secrets."""
 RECORDS_PER_YIELD: Final = 64
 """The records handled before yielding to the event loop. Decrypting one takes up to 0.1 ms."""
-
-_T = TypeVar("_T")
 
 
 async def save(api: AdminApi, call: Call[Nothing, ReadQuery]) -> web.StreamResponse:
@@ -144,7 +142,7 @@ async def receiving_backup(api: AdminApi, request: web.BaseRequest) -> AsyncIter
         raise
 
 
-async def _with_stall_timeout(step: Awaitable[_T]) -> _T:
+async def _with_stall_timeout[T](step: Awaitable[T]) -> T:
     """Await one read or write of a transfer. Raises Retry if the connection is lost or stalls."""
     try:
         async with asyncio.timeout(STALL_TIMEOUT_SECONDS):

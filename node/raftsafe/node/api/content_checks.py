@@ -1,7 +1,6 @@
 """Connects the certificate checks (node/certificates) to the commands and responses of put, patch and apply."""
 
 from collections.abc import Collection, Sequence
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -11,11 +10,10 @@ from raftsafe.node.certificates import checks
 from raftsafe.node.certificates.checks import Finding
 from raftsafe.node.store import commands
 
-_Command = TypeVar("_Command", bound=commands.Command)
-_Answer = TypeVar("_Answer", Written, AppliedSecret)
 
-
-def mark_defects(command: _Command, findings: Sequence[Finding], changed: Collection[str]) -> _Command:
+def mark_defects[Command: commands.Command](
+    command: Command, findings: Sequence[Finding], changed: Collection[str]
+) -> Command:
     """Return the command with a defect noted on each put that starts or joins a canary, if the `changed` fields have
     one.
 
@@ -31,7 +29,7 @@ def mark_defects(command: _Command, findings: Sequence[Finding], changed: Collec
     return command
 
 
-def with_warnings(answer: _Answer, findings: Sequence[Finding]) -> _Answer:
+def with_warnings[Answer: (Written, AppliedSecret)](answer: Answer, findings: Sequence[Finding]) -> Answer:
     """Add the findings to a response as warnings, and their codes to its audit line."""
     if not findings:
         return answer

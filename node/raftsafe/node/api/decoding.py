@@ -15,7 +15,7 @@ import json
 import types
 import typing
 from collections.abc import Iterator
-from typing import Annotated, Any, Final, NamedTuple, NoReturn, TypeVar
+from typing import Annotated, Any, Final, NamedTuple, NoReturn
 
 import msgspec
 from aiohttp import web
@@ -27,12 +27,11 @@ from raftsafe.model.basic import MAX_INT
 from raftsafe.model.errors import UNKNOWN_KEY, UNKNOWN_QUERY, Rejected
 from raftsafe.sidecar.wire import sentences
 
-R = TypeVar("R", bound=Request)
 STRINGS_PER_CHECK: Final = 64
 """While searching a list of strings for the invalid one, this many are validated in one call."""
 
 
-def body(kind: type[R], data: bytes) -> R:
+def body[R: Request](kind: type[R], data: bytes) -> R:
     """Decode a JSON body as the request type `kind`. Raises Rejected if it is invalid or too large."""
     value = _parse_json(data)
     if not isinstance(value, dict):
@@ -41,7 +40,7 @@ def body(kind: type[R], data: bytes) -> R:
     return _decode(kind, value, "the body")
 
 
-def query(kind: type[R], request: web.BaseRequest) -> R:
+def query[R: Request](kind: type[R], request: web.BaseRequest) -> R:
     """Decode the query string as the request type `kind`. Raises Rejected if it is invalid."""
     if not request.rel_url.raw_query_string or kind is Ignored:
         return kind()
@@ -127,7 +126,7 @@ def _parse_json(data: bytes) -> object:
 # Validation
 
 
-def _decode(kind: type[R], value: dict[str, Any], source: str) -> R:
+def _decode[R: Request](kind: type[R], value: dict[str, Any], source: str) -> R:
     """Convert parsed input to `kind`, or raise Rejected for its first error. `source` names the input in messages."""
     decoded: R | None = _convert(kind, value)
     if decoded is not None:

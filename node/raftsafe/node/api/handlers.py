@@ -12,8 +12,8 @@ from typing import Any, Final
 from aiohttp import web
 
 from raftsafe.model.api import routes
-from raftsafe.model.api.requests import Nothing
-from raftsafe.model.api.routes import STALE, Answer, Body, Query, Route
+from raftsafe.model.api.requests import Nothing, Request
+from raftsafe.model.api.routes import STALE, Route
 from raftsafe.node.api import (
     apply,
     backup,
@@ -43,7 +43,7 @@ than an election timeout.
 _decoding_thread: Final = ThreadPoolExecutor(1, "decoding")
 
 
-def _bind(
+def _bind[Body, Query: Request, Answer](
     route: Route[Body, Query, Answer],
     handler: Callable[[AdminApi, Call[Body, Query]], Awaitable[Answer | web.StreamResponse]],
 ) -> tuple[str, Serve]:

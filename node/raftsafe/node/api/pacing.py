@@ -18,7 +18,7 @@ share has paid for so far.
 import asyncio
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.store.changes import Change, per_namespace
@@ -56,7 +56,6 @@ FLOOD_BYTES: Final = 32 << 20
 MAX_QUEUES: Final = 10_000
 """The number of namespaces and queues that are tracked. The one that has been idle longest is dropped first."""
 
-Entry = TypeVar("Entry")
 QueueKey = tuple[str, bool]
 """Identifies a queue: (namespace, is_change). Reads have their own queue, so that polling delays no write."""
 REJECTIONS_QUEUE: Final[QueueKey] = ("", False)
@@ -243,7 +242,7 @@ class Pacer:
         return queue
 
 
-def _make_room(entries: dict[Any, Entry], is_idle: Callable[[Entry], bool]) -> None:
+def _make_room[Entry](entries: dict[Any, Entry], is_idle: Callable[[Entry], bool]) -> None:
     """Drop the oldest entries while they are idle, and so no different from new ones, or while no other would fit."""
     while entries:
         key, oldest = next(iter(entries.items()))

@@ -14,7 +14,7 @@ In this module, `saved` is a secret in the backup, and `existing` is the secret 
 
 import asyncio
 from collections.abc import Awaitable, Iterable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import UNSET
 from msgspec.structs import asdict, replace
@@ -65,8 +65,6 @@ NOT_IN_BACKUP: Final = (
     "and logins with any other then fail; if that was generated, it waits for `safe rotate --force`"
 )
 
-_T = TypeVar("_T")
-
 
 async def restore(api: AdminApi, call: Call[bytes, RestoreQuery]) -> Restored:
     """Restore the backup in the request body, or predict the result for a dry run. Raises Rejected or Retry."""
@@ -116,7 +114,7 @@ async def restore(api: AdminApi, call: Call[bytes, RestoreQuery]) -> Restored:
     )
 
 
-async def _gather(operations: Iterable[Awaitable[_T]]) -> list[_T]:
+async def _gather[T](operations: Iterable[Awaitable[T]]) -> list[T]:
     """Run the operations concurrently, and return their results. The first error is raised after all have ended."""
     results = []
     for outcome in await asyncio.gather(*operations, return_exceptions=True):

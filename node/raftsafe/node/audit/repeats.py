@@ -12,7 +12,7 @@ deliveries without a line.
 import dataclasses
 from collections import OrderedDict
 from collections.abc import Hashable, Iterator
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 WINDOW_SECONDS: Final = 600.0
 """The length of a window, which starts at a client's first stream."""
@@ -22,11 +22,9 @@ MAX_CLIENTS: Final = 40_000
 MAX_FACTS: Final = 200_000
 """The most facts remembered in total, about 25 MB. A fact that is not remembered is logged again."""
 
-Client = TypeVar("Client", bound=Hashable)
-
 
 @dataclasses.dataclass(slots=True)
-class ClientWindow(Generic[Client]):
+class ClientWindow[Client: Hashable]:
     since: float
     """When the window began, on the monotonic clock."""
     streams: int = 0
@@ -38,7 +36,7 @@ class ClientWindow(Generic[Client]):
     """Kept only once it loops. Most clients open one stream, and are gone long before their window ends."""
 
 
-class Repeats(Generic[Client]):
+class Repeats[Client: Hashable]:
     """Detects looping clients, and the audit lines about them that only repeat earlier ones."""
 
     def __init__(self) -> None:

@@ -10,7 +10,7 @@ counts as cut off while one is a member.
 
 import math
 from collections.abc import Iterable, Sequence, Set
-from typing import Final, TypeVar
+from typing import Final
 
 from raftsafe.model.api.answers import Standing
 from raftsafe.model.kube.pods import mode_for
@@ -25,8 +25,6 @@ from raftsafe.node.store.records import Record
 
 CUT_OFF: Final = "cut_off"
 """Why the canary waits for the workload of such a pod."""
-
-_Step = TypeVar("_Step")
 
 
 def digests_of(standings: Iterable[Standing]) -> bytes:
@@ -105,7 +103,7 @@ class CutOffPods:
         reloading = (pod for pod in self._pods if not pod.restarts and record.name not in pod.variables)
         return any(admission_index(record.name, canary, pod.full_name) for pod in reloading)
 
-    def unless_delayed(self, step: _Step) -> _Step | None:
+    def unless_delayed[Step](self, step: Step) -> Step | None:
         """Return a step of the startup stage, which is the last, or None if it must wait.
 
         A rollback there means that a new pod is overdue. safe-control gets its full time once no pod is cut off.
@@ -115,7 +113,7 @@ class CutOffPods:
         is_end = isinstance(step, Admission) and step.wave == Wave.OVER
         return None if is_end and (self._pods or self._awaits_list) else step
 
-    def hold(self, step: _Step) -> _Step | None:
+    def hold[Step](self, step: Step) -> Step | None:
         """The released name of `unless_delayed`."""
         return self.unless_delayed(step)
 

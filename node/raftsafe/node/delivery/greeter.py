@@ -13,7 +13,7 @@ import asyncio
 import logging
 import sys
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from raftsafe.model.api.evidence import NOTIFY_KINDS
 from raftsafe.model.errors import Rejected, Retry
@@ -36,8 +36,6 @@ started.
 """
 DOUBT_SECONDS: Final = 600.0
 """For this long after its start, a node may run on a restored volume while pods are still reconnecting."""
-
-_Request = TypeVar("_Request", m.Hello, m.Token)
 
 
 SETTLE_POLL_SECONDS = 0.05
@@ -207,13 +205,13 @@ class Greeter:
         if connection.task is None:  # one at a time; the sidecar will soon try again
             self._start_task(connection, self._renew, renewal)
 
-    def _start_task(
-        self, connection: Connection, handle: Callable[[Connection, _Request], Awaitable[None]], request: _Request
+    def _start_task[Request: (m.Hello, m.Token)](
+        self, connection: Connection, handle: Callable[[Connection, Request], Awaitable[None]], request: Request
     ) -> None:
         connection.task = asyncio.get_running_loop().create_task(self._run_or_refuse(connection, handle, request))
 
-    async def _run_or_refuse(
-        self, connection: Connection, handle: Callable[[Connection, _Request], Awaitable[None]], request: _Request
+    async def _run_or_refuse[Request: (m.Hello, m.Token)](
+        self, connection: Connection, handle: Callable[[Connection, Request], Awaitable[None]], request: Request
     ) -> None:
         """Run a handler, and turn any exception that it raises into a refusal of the connection."""
         try:

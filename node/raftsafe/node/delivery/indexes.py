@@ -6,17 +6,15 @@ indexes only find what may be affected. They decide nothing, because they may la
 
 import heapq
 from collections.abc import Hashable, Iterable, Iterator
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from raftsafe.node.delivery.policy import matching_grants
-
-Member = TypeVar("Member", bound=Hashable)
 
 MAX_GRANTS_IN_TUPLE: Final = 16
 """With more grants than this, a frozenset is faster to search than the tuple."""
 
 
-class MultiMap(Generic[Member]):
+class MultiMap[Member: Hashable]:
     """Maps each key to a set of members. A key without members is removed."""
 
     __slots__ = ("_sets",)

@@ -9,7 +9,7 @@ contain it.
 from collections import OrderedDict
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from raftsafe.model.api.answers import Sidecar
 from raftsafe.node.delivery.volume_budget import VolumeBudget
@@ -42,8 +42,6 @@ REPORT_FIELDS: Final = tuple(name for name in Sidecar.__struct_fields__ if name 
 """The fields of a report that the admin API shows."""
 
 OMITTED_DETAIL: Final = "a file with all secrets cannot contain it; the pod has only the secret's own file"
-
-Key = TypeVar("Key")
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,7 +231,7 @@ class Departed:
         return list(self._inits.values())
 
 
-def _add(receipts: OrderedDict[Key, Receipt], key: Key, receipt: Receipt, limit: int) -> None:
+def _add[Key](receipts: OrderedDict[Key, Receipt], key: Key, receipt: Receipt, limit: int) -> None:
     """Add a receipt as the newest, and drop the oldest beyond `limit`."""
     receipts.pop(key, None)
     receipts[key] = receipt
@@ -241,7 +239,7 @@ def _add(receipts: OrderedDict[Key, Receipt], key: Key, receipt: Receipt, limit:
         receipts.popitem(last=False)
 
 
-def _expire(receipts: OrderedDict[Key, Receipt], wall_ms: int, keep_ms: int) -> None:
+def _expire[Key](receipts: OrderedDict[Key, Receipt], wall_ms: int, keep_ms: int) -> None:
     """Drop the receipts that are older than `keep_ms`, or in the future because the clock was set back."""
     while receipts:
         key, receipt = next(iter(receipts.items()))

@@ -14,7 +14,7 @@ A failure to render leaves a pod incomplete. A failure to notify does not, becau
 import asyncio
 import itertools
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
@@ -45,7 +45,6 @@ RECEIPTS_PER_TURN: Final = 512
 """How many receipts are evaluated in one iteration of the event loop, which serves thousands of streams."""
 _NO_REPORT: Final = m.Report()
 
-Item = TypeVar("Item")
 
 PodKey = tuple[str, str, str]
 """Namespace, service account and name."""
@@ -119,7 +118,7 @@ async def orphaned_standings(orphans: Orphans, record: Record, wall_ms: int) -> 
     return by_member
 
 
-async def _collect(items: Iterator[Item]) -> list[Item]:
+async def _collect[Item](items: Iterator[Item]) -> list[Item]:
     """Return the items of a lazy iterator, and let the event loop run after every RECEIPTS_PER_TURN of them."""
     collected: list[Item] = []
     while part := list(itertools.islice(items, RECEIPTS_PER_TURN)):

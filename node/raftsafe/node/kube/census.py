@@ -4,7 +4,7 @@ import functools
 import logging
 import re
 from collections.abc import Callable, Iterable, Mapping, Set
-from typing import Any, Final, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, Protocol
 
 from raftsafe.model.errors import describe_unexpected
 from raftsafe.model.field_changes import Reading
@@ -29,7 +29,6 @@ MAX_LISTED_NAMESPACES: Final = 8
 LIVE_PODS_SELECTOR: Final = "status.phase!=Succeeded,status.phase!=Failed"
 _OWNER: Final = re.compile(r"[A-Za-z0-9.-]+/[a-z0-9.-]{1,253}")
 _OTHER_SECRETS: Final = "(others)"
-Item = TypeVar("Item")
 Scope = tuple[str, str]
 """A namespace and a service account; either may be *."""
 
@@ -185,7 +184,7 @@ def pods_using(record: _Secret, listed: Iterable[Pod]) -> list[Pod]:
     return list({pod.key: pod for pod in granted if pods.mode_for(pod.sidecars, record.name)}.values())
 
 
-async def list_objects(
+async def list_objects[Item](
     api: KubeApi,
     group: str,
     plural: str,

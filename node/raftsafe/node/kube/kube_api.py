@@ -10,7 +10,7 @@ import ssl
 import zlib
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import aiohttp
 
@@ -20,8 +20,6 @@ from raftsafe.node.kube.own_token import OwnToken
 from raftsafe.node.kube.reviews import Right, TokenReview, User
 from raftsafe.node.settings import MAX_TOKEN
 from raftsafe.sidecar.wire import sentences
-
-Answer = TypeVar("Answer")
 
 REQUEST_TIMEOUT_SECONDS: Final = 3.0
 """The timeout of one request. The API server answers a review from memory in a few milliseconds."""
@@ -123,7 +121,9 @@ class KubeApi:
             with contextlib.suppress(Exception):
                 await session.close()
 
-    async def _post_review(self, path: str, review: Mapping[str, Any], parse: Callable[[bytes], Answer]) -> Answer:
+    async def _post_review[Answer](
+        self, path: str, review: Mapping[str, Any], parse: Callable[[bytes], Answer]
+    ) -> Answer:
         """Post a review, and return the response as `parse` reads it. Raises ApiUnavailable on any failure."""
         return _parse_response(*await self.request("POST", path, review), parse)
 
@@ -145,7 +145,7 @@ class KubeApi:
         """
         return await self._guard(self._stream(path, media_type, receive), timeout)
 
-    async def _guard(self, exchange: Awaitable[Answer], timeout: float) -> Answer:
+    async def _guard[Answer](self, exchange: Awaitable[Answer], timeout: float) -> Answer:
         """Wait for a request's result, and replace any failure with ApiUnavailable."""
         try:
             async with asyncio.timeout(timeout):
@@ -239,7 +239,9 @@ def _decompress(body: bytes | bytearray, max_bytes: int) -> bytes:
     raise reviews.Malformed("it is damaged")
 
 
-def _parse_response(status: int, headers: Mapping[str, str], body: bytes, parse: Callable[[bytes], Answer]) -> Answer:
+def _parse_response[Answer](
+    status: int, headers: Mapping[str, str], body: bytes, parse: Callable[[bytes], Answer]
+) -> Answer:
     """Parse a successful response. Raises ApiUnavailable for an error status or a malformed body."""
     if not 200 <= status < 300:
         raise ApiUnavailable(*_describe_error_status(status, headers))

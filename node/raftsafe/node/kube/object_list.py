@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import math
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 from urllib.parse import urlencode
 
 import msgspec
@@ -35,7 +35,6 @@ _RELISTED_AFTER_FAILURE: Final = 200
 """After watches that proved nothing, this many more objects are listed before the next one."""
 
 
-Item = TypeVar("Item")
 Object = Mapping[str, Any]
 
 
@@ -78,7 +77,7 @@ class Turns:
                 self.listing_seconds += clock.now() - began
 
 
-class ObjectList(Generic[Item]):
+class ObjectList[Item]:
     """What `parse` returns for the objects at a path, such as /api/v1/pods. It keeps nothing else of them."""
 
     def __init__(

@@ -9,15 +9,13 @@ import dataclasses
 import datetime
 import hashlib
 import re
-from typing import Annotated, Any, Final, Generic, NamedTuple, TypeVar
+from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
 from msgspec import Struct
 
 from raftsafe.model.api.routes import CLUSTERS
 from raftsafe.model.kube import kube_paths, restart_rights
-
-_T = TypeVar("_T")
 
 TOKEN_REVIEWS_PATH: Final = kube_paths.TOKEN_REVIEWS.everywhere()
 ACCESS_REVIEWS_PATH: Final = kube_paths.access_reviews("SubjectAccessReview").everywhere()
@@ -180,8 +178,8 @@ class _AccessStatus(msgspec.Struct):
     denied: bool | None = None
 
 
-class _Review(msgspec.Struct, Generic[_T]):
-    status: _T
+class _Review[T](msgspec.Struct):
+    status: T
 
 
 class _Metadata(msgspec.Struct, rename="camel"):
@@ -197,7 +195,7 @@ class _SigningRequest(msgspec.Struct):
     spec: _RequestSpec
 
 
-def decode(body: bytes, shape: type[_T]) -> _T:
+def decode[T](body: bytes, shape: type[T]) -> T:
     """Parse a JSON response into `shape`. Raises Malformed."""
     try:
         return msgspec.json.decode(body, type=shape)

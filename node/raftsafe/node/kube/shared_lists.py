@@ -5,7 +5,7 @@ import contextlib
 import math
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.kube.object_list import ObjectList, Turns
@@ -13,12 +13,9 @@ from raftsafe.node.kube.object_list import ObjectList, Turns
 KEEP_LIST_SECONDS: Final = 180.0
 """How long an unused list is kept. It exceeds the longest pause of a canary or a rotation."""
 
-Key = TypeVar("Key", bound=Hashable)
-Item = TypeVar("Item")
-
 
 @dataclass
-class _SharedList(Generic[Item]):
+class _SharedList[Item]:
     objects: ObjectList[Item]
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Allows one refresh at a time, so that the callers who wait for it can share the next."""
@@ -28,7 +25,7 @@ class _SharedList(Generic[Item]):
     expiry: asyncio.TimerHandle | None = None
 
 
-class SharedLists(Generic[Key, Item]):
+class SharedLists[Key: Hashable, Item]:
     """The lists that `create` returns, one for each key. With `keeps_lists`, a later call may read only changes."""
 
     def __init__(

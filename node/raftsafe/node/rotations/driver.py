@@ -14,7 +14,7 @@ import itertools
 import logging
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -74,7 +74,6 @@ REPEAT_REPORT_SECONDS: Final = 2.0
 """When an unchanged report is announced again, for a node that has just connected."""
 RETRY_REFUSED_SECONDS: Final = 15.0
 """When a step that the store has refused is tried again."""
-AnyPod = TypeVar("AnyPod", Pod, Receipt)
 
 
 def _report_key(record: Record) -> str:
@@ -298,7 +297,9 @@ class RotationDriver:
         record = self._store.get(version.name)
         return version.applying is None and record is not None and record.applying is not None
 
-    def _without_busy_applier(self, version: Record, pods: Iterable[AnyPod]) -> Iterable[AnyPod]:
+    def _without_busy_applier[AnyPod: (Pod, Receipt)](
+        self, version: Record, pods: Iterable[AnyPod]
+    ) -> Iterable[AnyPod]:
         """Leave out the applier's pods if their progress is tracked separately."""
         if not self._is_paused(version):
             return pods

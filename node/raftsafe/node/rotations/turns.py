@@ -7,7 +7,7 @@ import heapq
 import math
 from collections import defaultdict
 from operator import attrgetter
-from typing import Final, TypeVar
+from typing import Final
 
 from raftsafe.node.store.quotas import namespace_of
 from raftsafe.node.store.records import Record
@@ -17,7 +17,6 @@ MAX_TRACKED_STEPS: Final = 32
 TURN_MS: Final = 8000
 MAX_LATEST: Final = 8
 """Further places, each for the latest change of a namespace: after `rotate --now`, logins fail until it is tracked."""
-Item = TypeVar("Item")
 
 
 def select_tracked(waiting: list[Record], wall_ms: int) -> list[Record]:
@@ -44,7 +43,7 @@ def _share_places(queues: list[list[Record]], turn: int) -> list[Record]:
     return chosen
 
 
-def _page(items: list[Item], size: int, turn: int) -> tuple[list[Item], int]:
+def _page[Item](items: list[Item], size: int, turn: int) -> tuple[list[Item], int]:
     """Return this turn's items, and how often all have had a turn. The last page is filled up from the first."""
     rounds, page = divmod(turn, math.ceil(len(items) / size))
     return (items[page * size :] + items[: page * size])[:size], rounds

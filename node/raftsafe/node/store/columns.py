@@ -10,7 +10,7 @@ and for the change that clears all of them. WINDOW_KEPT is the change that clear
 import functools
 import operator
 from collections.abc import Callable
-from typing import Annotated, Any, Final, NamedTuple, TypeVar
+from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
 from msgspec import UNSET, Meta, Struct
@@ -41,7 +41,6 @@ Wrapped = Annotated[bytes, Meta(min_length=1, max_length=MAX_WRAPPED_BYTES)]
 
 _DERIVED: Final = ("history", "weight")
 _WINDOW_KEPT: Final = {name: KEEP for name in NAMES if name not in RECIPE}
-_T = TypeVar("_T")
 
 
 class Stored(Struct, frozen=True, forbid_unknown_fields=True, gc=False):
@@ -98,7 +97,7 @@ def nest_attributes(flat: dict[str, Any], omitted: Attributes = NONE) -> None:
         flat["attributes"] = omitted
 
 
-def validate(value: object, kind: type[_T]) -> _T:
+def validate[T](value: object, kind: type[T]) -> T:
     """Validate `value` and convert it to `kind`.
 
     Raises msgspec.ValidationError, whose text may quote the value. Show only `invalid_field` of it.

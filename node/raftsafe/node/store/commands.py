@@ -5,7 +5,7 @@ depend on stored data are in transitions.py.
 """
 
 import re
-from typing import Annotated, ClassVar, Final, Literal, TypeAlias, TypedDict, TypeVar
+from typing import Annotated, ClassVar, Final, Literal, TypedDict
 
 from msgspec import Meta
 from msgspec.structs import force_setattr, replace
@@ -367,7 +367,7 @@ class SetQuota(_Base, frozen=True, kw_only=True, tag="set_quota"):
     """(scope, resource, limit). A limit of None removes it."""
 
 
-Part: TypeAlias = Put | PatchMeta | Grant | Revoke
+Part = Put | PatchMeta | Grant | Revoke
 
 
 class Batch(_Base, frozen=True, kw_only=True, tag="batch"):
@@ -396,14 +396,12 @@ class Batch(_Base, frozen=True, kw_only=True, tag="batch"):
                 raise Rejected("a change in the batch has an id, time or actor of its own")
 
 
-Single: TypeAlias = Part | Delete | Undelete | Rollback | Admit | Resume | Undo | NoteRotation | NoteApplier
+Single = Part | Delete | Undelete | Rollback | Admit | Resume | Undo | NoteRotation | NoteApplier
 """A command that changes one record and keeps it."""
-Command: TypeAlias = Single | Purge | AddKey | ReplaceKey | Reseal | RaiseLevel | SetQuota | Batch
-
-_Kind = TypeVar("_Kind", bound=Command)
+Command = Single | Purge | AddKey | ReplaceKey | Reseal | RaiseLevel | SetQuota | Batch
 
 
-def parts_of(command: _Kind | Batch) -> tuple[_Kind | Part, ...]:
+def parts_of[Kind: Command](command: Kind | Batch) -> tuple[Kind | Part, ...]:
     """Return the changes of a batch, or any other command by itself."""
     return command.changes if isinstance(command, Batch) else (command,)
 

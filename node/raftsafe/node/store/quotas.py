@@ -11,7 +11,7 @@ an applier needs room for two versions. safe-control retries a SafeSecret until 
 
 import heapq
 from collections.abc import Iterable, Mapping
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -19,7 +19,7 @@ from raftsafe.model.errors import Rejected
 from raftsafe.model.quota import DEFAULT, INSTALLED, MAX_LIMITS, OWN, RESOURCES, Limit, Resource
 from raftsafe.node.store.records import Record
 
-Quotas: TypeAlias = Mapping[tuple[str, Resource], Limit]
+type Quotas = Mapping[tuple[str, Resource], Limit]
 """(scope, resource) -> limit. Never changed in place."""
 
 

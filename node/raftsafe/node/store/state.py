@@ -5,7 +5,7 @@ A snapshot holds exactly this state, so a loaded state can be swapped in as one 
 
 from collections import deque
 from collections.abc import Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftsafe.model.levels import Level
 from raftsafe.node.store.levels import RELEASES
@@ -13,7 +13,7 @@ from raftsafe.node.store.quotas import NO_USAGE, Quotas, Usage, namespace_of
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.sorted_names import SortedNames
 
-Page: TypeAlias = list[Record]
+type Page = list[Record]
 _AUTHOR_OVERHEAD_BYTES: Final = 12
 """The header of an author's string in a snapshot, and the column `untouched`."""
 
@@ -267,4 +267,4 @@ class Draft:
         self.usage[namespace] = self.used(namespace).after(old, record)
 
 
-View: TypeAlias = State | Draft
+type View = State | Draft

@@ -8,14 +8,11 @@ used if the API server does not respond. After that it is never used.
 import asyncio
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.kube.kube_api import ApiUnavailable
 from raftsafe.node.tokens.api_queue import QueueFull
-
-Key = TypeVar("Key", bound=Hashable)
-Answer = TypeVar("Answer")
 
 REFRESH_WAIT_SECONDS: Final = 0.5
 """How long to wait for a new answer while an expired one is still within its grace period."""
@@ -23,7 +20,7 @@ KEEP_SECONDS: Final = 600.0
 """An older answer makes way for a new one. No grace period is longer."""
 
 
-class AnswerCache(Generic[Key, Answer]):
+class AnswerCache[Key: Hashable, Answer]:
     """A least-recently-used cache of at most `limit` answers, which `ask` fetches.
 
     `fresh` and `grace` return an answer's two time limits, in seconds since it was received. `is_down_or_slow`
@@ -141,7 +138,7 @@ class AnswerCache(Generic[Key, Answer]):
             self._answers.popitem(last=False)
 
 
-def _retrieve_exception(task: asyncio.Task[Answer]) -> None:
+def _retrieve_exception[Answer](task: asyncio.Task[Answer]) -> None:
     """Retrieve the task's exception, so that asyncio does not log the failure of a refresh that nobody awaited."""
     if not task.cancelled():
         task.exception()

@@ -11,12 +11,10 @@ import logging
 import math
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.kube.kube_api import ApiUnavailable
-
-Answer = TypeVar("Answer")
 
 INITIAL_BACKOFF_SECONDS: Final = 0.5
 """The pause after the first failed request. It doubles with each further failure."""
@@ -102,7 +100,7 @@ class ApiQueue:
         is_slow = bool(self._sent_at) and self._clock.now() - self._sent_at[0] >= SLOW_RESPONSE_SECONDS
         return is_slow or not self.is_responding
 
-    async def ask_for(self, team: str, request: Callable[[], Awaitable[Answer]]) -> Answer:
+    async def ask_for[Answer](self, team: str, request: Callable[[], Awaitable[Answer]]) -> Answer:
         """Wait until the team has a free place in the queue, and then `ask`. Raises ApiUnavailable."""
         if self._waiting_by_team[team] >= self._max_waiting:
             self.counters["turned_away"] += 1
@@ -116,7 +114,7 @@ class ApiQueue:
             if not self._waiting_by_team[team]:
                 del self._waiting_by_team[team], self._team_slots[team]
 
-    async def ask(self, request: Callable[[], Awaitable[Answer]]) -> Answer:
+    async def ask[Answer](self, request: Callable[[], Awaitable[Answer]]) -> Answer:
         """Queue a request and return its result. Raises ApiUnavailable if it fails, or if the queue rejects it."""
         if not self.has_room:
             self.counters["turned_away"] += 1
@@ -141,7 +139,7 @@ class ApiQueue:
         if slot > now:
             await asyncio.sleep(slot - now)
 
-    async def _send(self, request: Callable[[], Awaitable[Answer]]) -> Answer:
+    async def _send[Answer](self, request: Callable[[], Awaitable[Answer]]) -> Answer:
         """Send a request, and record whether the API server responded."""
         if self._clock.now() < self._backoff_until:  # An earlier request failed while this one was waiting.
             self.counters["turned_away"] += 1

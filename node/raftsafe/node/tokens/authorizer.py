@@ -15,7 +15,7 @@ import contextlib
 import functools
 from collections import Counter
 from collections.abc import Hashable
-from typing import Final, TypeVar
+from typing import Final
 
 from raftsafe.model import shell
 from raftsafe.model.api.routes import CLUSTERS
@@ -28,9 +28,6 @@ from raftsafe.node.tokens.answer_cache import AnswerCache
 from raftsafe.node.tokens.api_queue import ApiQueue
 from raftsafe.node.tokens.verify import Verifier
 from raftsafe.sidecar.wire import sentences
-
-Key = TypeVar("Key", bound=Hashable)
-Answer = TypeVar("Answer")
 
 ALLOWED_TTL_SECONDS: Final = 10.0
 """How long an accepted token or a granted permission is cached. The API server caches tokens for as long."""
@@ -191,7 +188,7 @@ class Authorizer:
         """Return whether the user has an optional right, which most callers lack. A refusal is cached for longer."""
         return await self._look_up(self._optional_rights, (user, right))
 
-    async def _look_up(self, cache: AnswerCache[Key, Answer], key: Key) -> Answer:
+    async def _look_up[Key: Hashable, Answer](self, cache: AnswerCache[Key, Answer], key: Key) -> Answer:
         """Return an answer from the cache or the API server. Raises Retry if neither has one."""
         try:
             return await cache.get(key)

@@ -15,7 +15,7 @@ import enum
 import logging
 import math
 from collections.abc import Awaitable, Callable, Set
-from typing import Final, NoReturn, TypeVar
+from typing import Final, NoReturn
 from urllib.parse import urlencode
 
 from raftsafe.model.kube import kube_paths
@@ -24,8 +24,6 @@ from raftsafe.node.kube import list_watch, metadata
 from raftsafe.node.kube.kube_api import ApiUnavailable, KubeApi, Throttled, TooLong
 from raftsafe.node.kube.list_watch import Query, error_for
 from raftsafe.node.kube.reviews import Malformed
-
-Result = TypeVar("Result")
 
 WATCH_SECONDS: Final = 5
 """How long one watch request lasts."""
@@ -158,7 +156,7 @@ class ResourceWatch:
                 # The API server is shutting down, or has dropped this watch for being slow. Events may be missing.
                 await asyncio.sleep(WATCH_SECONDS / 10)
 
-    async def _repeat_while_throttled(self, request: Callable[[], Awaitable[Result]]) -> Result:
+    async def _repeat_while_throttled[Result](self, request: Callable[[], Awaitable[Result]]) -> Result:
         """Send a request until the API server accepts it."""
         backoff, max_backoff = THROTTLE_BACKOFF_SECONDS
         while True:

@@ -6,30 +6,27 @@ Such a token is *watched*: the API server has accepted it, the watches show its 
 
 from collections import OrderedDict
 from collections.abc import Set
-from typing import Generic, TypeVar
 
 from raftsafe.node.tokens.verify import PodBinding
 
-_State = TypeVar("_State")
 
-
-class WatchedTokens(Generic[_State]):
+class WatchedTokens[State]:
     """Holds the caller's state for each watched token. No index keeps an empty entry."""
 
     def __init__(self) -> None:
-        self._tokens: dict[str, tuple[PodBinding, _State]] = {}
+        self._tokens: dict[str, tuple[PodBinding, State]] = {}
         self._by_uid: dict[str, set[str]] = {}
         """The tokens of each pod and of each service account."""
         self._by_signer: dict[tuple[str, str], OrderedDict[str, None]] = {}
         """The tokens of each signer, in the order in which they were added."""
 
-    def add(self, token: str, binding: PodBinding, state: _State) -> None:
+    def add(self, token: str, binding: PodBinding, state: State) -> None:
         self._tokens[token] = binding, state
         self._by_signer.setdefault(binding.signer, OrderedDict())[token] = None
         for uid in _uids(binding):
             self._by_uid.setdefault(uid, set()).add(token)
 
-    def pop(self, token: str) -> _State | None:
+    def pop(self, token: str) -> State | None:
         """Remove a token and return its state, or return None if it is not watched."""
         if token not in self._tokens:
             return None
@@ -52,7 +49,7 @@ class WatchedTokens(Generic[_State]):
         binding, _ = self._tokens[token]
         return list(self._by_signer[binding.signer])
 
-    def oldest_of_each_signer(self) -> list[tuple[str, _State]]:
+    def oldest_of_each_signer(self) -> list[tuple[str, State]]:
         oldest = (next(iter(tokens)) for tokens in self._by_signer.values())
         return [(token, self._tokens[token][1]) for token in oldest]
 

@@ -16,7 +16,7 @@ arrives after that, or after a goodbye that the peer has not seen yet, is droppe
 import enum
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names
@@ -24,9 +24,6 @@ from raftsafe.sidecar.wire.frames import HEADER, KIND, FrameReader, ProtocolErro
 
 VERSIONS: Final = (1, 2, 3)
 """The supported protocol versions. 2 adds Report to RECEIPT and `cluster` to WELCOME. 3 allows more field names."""
-
-Heard = TypeVar("Heard", m.ClientMessage, m.NodeMessage)
-"""The type of the messages that an end receives."""
 
 
 class State(enum.Enum):
@@ -54,7 +51,7 @@ def carries(version: int, fields: Iterable[tuple[str, int]]) -> bool:
     return version >= 3 or all(names.is_first_field(name) for name, _ in fields)
 
 
-class _Endpoint(Generic[Heard]):
+class _Endpoint[Heard: (m.ClientMessage, m.NodeMessage)]:
     """The state and the receiving logic that both ends share."""
 
     __slots__ = ("_reader", "state", "version")

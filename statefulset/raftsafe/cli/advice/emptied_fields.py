@@ -5,7 +5,7 @@ sizes in the secret's history, so it works with nodes of every release.
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raftsafe.cli import answers
 from raftsafe.client.errors import ClientError
@@ -64,10 +64,9 @@ def warn(name: str, emptied: Emptied, action: str, rollback_to: int | None = Non
 
 
 # Released names, which raftsafe itself no longer uses.
-Write = TypeVar("Write", Put, Patch)
 
 
-def send(
+def send[Write: (Put, Patch)](
     client: Client, route: routes.Route[Write, Any, Written], name: str, body: Write, blank: Sequence[str]
 ) -> Written:
     """Send a put or a patch, and warn if its `blank` fields have replaced values. Raises ClientError."""

@@ -8,7 +8,7 @@ import itertools
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
@@ -27,7 +27,6 @@ from raftsafe.terminal import output
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
 
-_Item = TypeVar("_Item")
 
 _FILE_SECONDS: Final = 10.0
 """How long `safe apply` goes on reading the secrets of a file, and again listing their consumers."""
@@ -190,7 +189,7 @@ def _list(client: Client, namespace: str, names: set[str]) -> dict[str, Secret |
     return stored
 
 
-def _in_time(items: Sequence[_Item], question: str) -> Iterator[_Item]:
+def _in_time[Item](items: Sequence[Item], question: str) -> Iterator[Item]:
     """Yield the items until the time is up, and then say that the `question` is open for the rest."""
     deadline = time.monotonic() + _FILE_SECONDS
     for position, item in enumerate(items):

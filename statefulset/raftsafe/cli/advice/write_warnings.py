@@ -10,7 +10,7 @@ import contextlib
 import functools
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec import UNSET
 
@@ -31,7 +31,6 @@ from raftsafe.terminal import output
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
 
-_Result = TypeVar("_Result")
 
 _LOOKUP_SECONDS: Final = 4.0
 """How long one lookup may delay a write."""
@@ -176,7 +175,7 @@ def _warn_of_whole_restarts(name: str, consumers: Consumers, *, pause: bool = Fa
         output.note(f"warning: {name}: it is unknown whether one pod can go first in each workload: {consumers.error}")
 
 
-def _in_time(call: Callable[[], _Result], otherwise: _Result) -> _Result:
+def _in_time[Result](call: Callable[[], Result], otherwise: Result) -> Result:
     return BackgroundCall(call).result_by(time.monotonic() + _LOOKUP_SECONDS, otherwise)
 
 

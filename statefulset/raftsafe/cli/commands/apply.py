@@ -13,7 +13,7 @@ import dataclasses
 import enum
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -40,7 +40,6 @@ WORKLOAD_PLACEHOLDER = "NAMESPACE/SERVICEACCOUNT"
 MAX_NAMES_SHOWN = 10
 """The number of secrets that one note names."""
 PERHAPS_UPDATED: Final = "perhaps updated"
-Data = TypeVar("Data")
 
 
 class FieldChange(enum.StrEnum):
@@ -460,7 +459,7 @@ def _describe_preview(entry: SecretPreview) -> str:
     return "; ".join((*parts, *entry.rotation))
 
 
-def _read_optional(
+def _read_optional[Data](
     client: Client, route: routes.Route[Nothing, Any, Data], name: str, tolerated_code: str
 ) -> Data | None:
     """Send a read request, and return None if it is refused with `tolerated_code`."""

@@ -9,7 +9,7 @@ import secrets
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import click
 
@@ -28,8 +28,6 @@ if TYPE_CHECKING:
     DurationType = click.ParamType[float]
 else:  # generic in the newest click only
     DurationType = click.ParamType
-
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 MAX_SECONDS = 999_999 * 3600
@@ -69,7 +67,7 @@ RUN_SECTIONS = {
 """The sections of the help pages of `local` and `pods`."""
 
 
-def run_options(duration: str, interval: str) -> Callable[[Function], Function]:
+def run_options[Function: Callable[..., Any]](duration: str, interval: str) -> Callable[[Function], Function]:
     """Return the options that `local` and `pods` share, with these defaults.
 
     The options are named like those of common chaos tools that delete pods.

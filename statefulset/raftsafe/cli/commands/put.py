@@ -5,7 +5,7 @@
 
 import functools
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 from msgspec.structs import replace
@@ -35,7 +35,6 @@ from raftsafe.terminal import output
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
 
-_Body = TypeVar("_Body", requests.Put, requests.Patch)
 
 MAX_NAMES_SHOWN = 5
 """The number of workloads that one message names."""
@@ -89,7 +88,9 @@ def _will_be_tried(stored: Secret | None, change: Attributes, *, canary: bool, n
     return stored is not None and bool(change.over(stored).always_canary) and not no_canary
 
 
-def _send(client: Client, route: routes.Route[_Body, Any, Written], name: str, body: _Body) -> Written:
+def _send[Body: (requests.Put, requests.Patch)](
+    client: Client, route: routes.Route[Body, Any, Written], name: str, body: Body
+) -> Written:
     """Send a write. A node that does not know `no_canary` has no secret that needs it, and an emergency cannot wait."""
     try:
         return client.send(route, name, body)

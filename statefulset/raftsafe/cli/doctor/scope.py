@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
-from typing import TypeVar
 
 import msgspec
 
@@ -10,8 +9,6 @@ from raftsafe.cli.doctor.facts import Facts, Installed, Unknown
 from raftsafe.client.rollouts.hung_pods import HungPods
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.kube.documents import Document
-
-_Item = TypeVar("_Item")
 
 
 def only_in(namespace: str, facts: Facts) -> Facts:
@@ -78,9 +75,9 @@ def _namespace_of(name: str) -> str:
     return name.partition("/")[0]
 
 
-def _kept(items: Iterable[_Item] | Unknown, keep: Callable[[_Item], bool]) -> list[_Item] | Unknown:
+def _kept[Item](items: Iterable[Item] | Unknown, keep: Callable[[Item], bool]) -> list[Item] | Unknown:
     return items if isinstance(items, Unknown) else list(filter(keep, items))
 
 
-def _by_name(items: Mapping[str, _Item] | Unknown, keep: Callable[[str], bool]) -> dict[str, _Item] | Unknown:
+def _by_name[Item](items: Mapping[str, Item] | Unknown, keep: Callable[[str], bool]) -> dict[str, Item] | Unknown:
     return items if isinstance(items, Unknown) else {name: item for name, item in items.items() if keep(name)}

@@ -9,7 +9,7 @@ replaces the namespace of a pod that the caller may not see.
 import contextlib
 import functools
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from raftsafe.client.rollouts import census
 from raftsafe.client.rollouts.census import Census, Consumers, Name, Pod, Receipt
@@ -23,7 +23,6 @@ from raftsafe.model.kube.pod import decode
 if TYPE_CHECKING:
     from raftsafe.client.connection import Connection
 
-Result = TypeVar("Result")
 
 MAX_CONCURRENT_REQUESTS: Final = 8
 """The most requests that are sent to the API server at once."""
@@ -174,7 +173,7 @@ class PodLookup:
         return [(Pod.of(pod), mode) for pod in pods if (mode := census.requested_mode(pod, secret, self._store))]
 
 
-def _run_in_batches(calls: Sequence[Callable[[], Result]]) -> list[Result]:
+def _run_in_batches[Result](calls: Sequence[Callable[[], Result]]) -> list[Result]:
     """Run the calls concurrently in limited batches, and return their results in order."""
     return [
         result

@@ -11,7 +11,7 @@ import dataclasses
 import hashlib
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftsafe.control.controller.trouble import Trouble
 
@@ -28,7 +28,6 @@ MAX_NAME_CHARS: Final = 200
 COMPONENT: Final = "safe-control"
 
 Key = tuple[str, str, str, str, str]
-Item = TypeVar("Item")
 
 
 @dataclasses.dataclass(slots=True)
@@ -43,7 +42,7 @@ class _TroubleHistory:
     """The `count` field of that Event."""
 
 
-def round_robin(items: Iterable[Item], namespace: Callable[[Item], str]) -> list[Item]:
+def round_robin[Item](items: Iterable[Item], namespace: Callable[[Item], str]) -> list[Item]:
     """Order items round-robin by namespace, so that truncating the result affects the largest namespaces first."""
     counts: Counter[str] = Counter()
 

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from raftsafe.client import canaries, login_risks, merge, pattern_level, rotations
 from raftsafe.client.connection import Connection
 from raftsafe.client.errors import UNAVAILABLE, ClientError
-from raftsafe.client.http import Answer, Body, Client, Data, Query
+from raftsafe.client.http import Answer, Client
 from raftsafe.client.links import tls
 from raftsafe.client.retries import Failure
 from raftsafe.client.rollouts import evidence, present_value, whole_restarts
@@ -19,7 +19,7 @@ from raftsafe.model.api.answers import Canary, LoginRisks, Secret, Sidecar
 from raftsafe.model.api.answers_cluster import Status
 from raftsafe.model.api.answers_consumers import Consumers
 from raftsafe.model.api.queries import ApplyQuery
-from raftsafe.model.api.requests import Apply, Declared, Nothing
+from raftsafe.model.api.requests import Apply, Declared, Nothing, Request
 from raftsafe.model.api.routes import Route
 
 
@@ -88,11 +88,13 @@ class Store:
                 raise ClientError(error.message, code="unavailable", exit_code=UNAVAILABLE) from None
         return self._opened
 
-    def get(self, route: Route[Nothing, Query, Data], name: str = "", query: Query | None = None) -> Data:
+    def get[Query: Request, Data](
+        self, route: Route[Nothing, Query, Data], name: str = "", query: Query | None = None
+    ) -> Data:
         """Read from any node, retrying while the store is unavailable."""
         return self._client.get(route, name, query, patient=True).data
 
-    def send(self, route: Route[Body, Any, Data], name: str = "", body: Body | None = None) -> Data:
+    def send[Body, Data](self, route: Route[Body, Any, Data], name: str = "", body: Body | None = None) -> Data:
         return self._client.send(route, name, body)
 
     def predict(self, secret: Declared) -> str:
@@ -105,7 +107,7 @@ class Store:
         """
         pattern_level.check(self._client, secret.name, secret.patterns)
 
-    def send_to(self, node: str, route: Route[Body, Any, Data], body: Body) -> Data:
+    def send_to[Body, Data](self, node: str, route: Route[Body, Any, Data], body: Body) -> Data:
         """Send a request to one particular node."""
         with self._client_for([node], self._pod_ips()) as client:
             return client.send(route, body=body)
@@ -173,7 +175,7 @@ class Store:
             not failures,
         )
 
-    def _get_from_all(
+    def _get_from_all[Data](
         self, route: Route[Nothing, Nothing, Data], name: str = ""
     ) -> tuple[list[Answer[Data]], list[Failure]]:
         """Send a request to every member, and return the responses and the failures."""

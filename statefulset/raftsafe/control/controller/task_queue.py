@@ -8,9 +8,7 @@ import itertools
 import math
 import sys
 from collections.abc import Callable, Hashable
-from typing import Generic, NamedTuple, TypeVar
-
-T = TypeVar("T", bound=Hashable)
+from typing import NamedTuple
 
 
 class _Entry(NamedTuple):
@@ -22,7 +20,7 @@ class _Entry(NamedTuple):
     """Identifies the entry."""
 
 
-class TaskQueue(Generic[T]):
+class TaskQueue[T: Hashable]:
     """Holds each task once, with the time at which it is due.
 
     `group_of` returns a task's group, or None for an urgent task. Among the tasks that are due, the urgent ones come

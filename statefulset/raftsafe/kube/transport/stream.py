@@ -4,9 +4,8 @@ import contextlib
 import socket
 import ssl
 from collections.abc import Callable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
-Result = TypeVar("Result")
 CHUNK_BYTES = 64 << 10
 """The most that is read or sent at once."""
 
@@ -76,7 +75,7 @@ class TunneledTls:
     def close(self) -> None:
         self._outer.close()
 
-    def _complete(self, step: Callable[[], Result]) -> Result:
+    def _complete[Result](self, step: Callable[[], Result]) -> Result:
         """Runs a TLS operation, moving bytes to and from the outer stream until it completes."""
         while True:
             try:

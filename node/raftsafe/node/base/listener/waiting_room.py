@@ -8,9 +8,7 @@ served round-robin by address, because in a cluster an address is one pod.
 
 from collections import OrderedDict, deque
 from collections.abc import Mapping
-from typing import Final, Generic, TypeVar
-
-Connection = TypeVar("Connection")
+from typing import Final
 
 FIRST_BYTE_TIMEOUT_SECONDS: Final = 5.0
 """A sidecar sends its first byte as soon as it has connected."""
@@ -29,7 +27,7 @@ iteration. While 5000 sidecars reconnected from one address, the slowest PUT too
 """
 
 
-class WaitingRoom(Generic[Connection]):
+class WaitingRoom[Connection]:
     """The connections that wait for a handshake. A connection can be any hashable object."""
 
     def __init__(self) -> None:

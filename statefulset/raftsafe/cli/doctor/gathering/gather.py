@@ -14,7 +14,7 @@ import ssl
 import time
 from collections.abc import Callable, Mapping, Sequence
 from email.utils import parsedate_to_datetime
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from raftsafe.cli.doctor.commands import default_manifests, has_kms
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
     from raftsafe.kube.api import Api
     from raftsafe.kube.kubeconfig import KubeconfigUser
 
-Result = TypeVar("Result")
 
 HANDSHAKE_TIMEOUT_SECONDS: Final = 10.0
 """The timeout for the TLS handshake that fetches a node's certificate."""
@@ -178,7 +177,7 @@ def _query_store(target: Connection, timeout: float, forward_timeout: float, nam
         return facts
 
 
-def _or_unknown(query: Callable[[], Result]) -> Result | Unknown:
+def _or_unknown[Result](query: Callable[[], Result]) -> Result | Unknown:
     """Return the result of a query, or an Unknown with the reason why it failed."""
     try:
         return query()

@@ -1,7 +1,7 @@
 """Asks the store about canaries, rotations, appliers, expiries and quotas."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from raftsafe.cli.doctor.facts import Unknown
 from raftsafe.cli.doctor.finding import MAX_NAMED
@@ -11,13 +11,11 @@ from raftsafe.client.http import Client
 from raftsafe.client.rollouts import evidence, rollouts
 from raftsafe.model.api.answers import Canary
 
-_Result = TypeVar("_Result")
-
 
 def read(client: Client, namespace: str) -> dict[str, Any]:
     """Return these fields of `Facts`. A user who may not ask about all namespaces gets those of `namespace`, if any."""
 
-    def listed(query: Callable[[str], _Result], where: str = "") -> _Result | Unknown:
+    def listed[Result](query: Callable[[str], Result], where: str = "") -> Result | Unknown:
         try:
             return query(where)
         except ClientError as error:

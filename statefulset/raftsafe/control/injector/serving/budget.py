@@ -12,14 +12,12 @@ import time
 import traceback
 from collections.abc import Callable
 from types import FrameType
-from typing import Final, TypeVar
+from typing import Final
 
 _CPU_SECONDS: Final = 0.6
 """The rest of a second is for decoding the largest request, and for encoding the response."""
 _MEMORY_BYTES: Final = 64 << 20
 _TICK_SECONDS: Final = 0.01
-
-_Result = TypeVar("_Result")
 
 
 class OverBudget(BaseException):
@@ -32,7 +30,7 @@ class OverBudget(BaseException):
         )
 
 
-def run(review: Callable[[], _Result]) -> _Result:
+def run[Result](review: Callable[[], Result]) -> Result:
     """Return the result of a pure function, or raise OverBudget. Only the main thread, which serves reviews, is
     limited.
     """
@@ -70,7 +68,7 @@ def run(review: Callable[[], _Result]) -> _Result:
             gc.enable()
 
 
-def _interruptible(review: Callable[[], _Result]) -> _Result:
+def _interruptible[Result](review: Callable[[], Result]) -> Result:
     """The timer raises only while this is on the stack, and so never in the code that stops it."""
     return review()
 

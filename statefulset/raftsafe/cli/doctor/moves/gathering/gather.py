@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from raftsafe.cli.doctor import commands
 from raftsafe.cli.doctor.egress import Destination
@@ -40,7 +40,6 @@ from raftsafe.model.kube import kube_paths
 if TYPE_CHECKING:
     from raftsafe.kube.api import Api
 
-_Item = TypeVar("_Item")
 _Stored = Mapping[str, Mapping[str, Secret] | Unknown]
 
 _WORKLOADS: Final = {
@@ -103,7 +102,7 @@ class _Cluster:
         """Return why the API server has stopped answering, if it was asked at all."""
         return [self.outage] if self._user and self.outage else []
 
-    def _read(self, kind: str, namespace: str, request: Callable[[Api, str], Iterable[_Item]]) -> list[_Item]:
+    def _read[Item](self, kind: str, namespace: str, request: Callable[[Api, str], Iterable[Item]]) -> list[Item]:
         """Return the results of a request, which gets the path of the list. Return none if it fails."""
         resource = _RESOURCES[kind]
         is_scoped = namespace and kind != "Namespace"
