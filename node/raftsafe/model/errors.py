@@ -11,6 +11,7 @@ No error holds a secret value: messages are made of names, sizes and codes.
 
 import os
 from typing import Final
+lazy import traceback  # not at the top, because `safe` imports this module on every start
 
 from raftsafe.sidecar.wire import sentences
 
@@ -114,8 +115,6 @@ def describe_unexpected(error: BaseException) -> str:
 
     The message is omitted, because it may quote a secret value.
     """
-    import traceback  # not at the top, because `safe` imports this module on every start
-
     frames = traceback.extract_tb(error.__traceback__, limit=-MAX_LOGGED_FRAMES)
     where = " < ".join(f"{os.path.basename(frame.filename)}:{frame.lineno}" for frame in reversed(frames))
     return f"{type(error).__name__} at {where or 'an unknown location'}"

@@ -15,9 +15,10 @@ import signal
 import sys
 from collections.abc import Coroutine
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import uvloop
+lazy import msgspec
 
 from raftsafe.model.errors import DOCS, Fatal, Retry, SafeError, describe_unexpected
 from raftsafe.node.base.clock import Clock, SystemClock
@@ -25,9 +26,17 @@ from raftsafe.runtime import unhandled
 from raftsafe.sidecar.settings import swap
 from raftsafe.sidecar.wire import sentences
 
-# Modules that need the `node` extra are imported late, so that `run_command` can report a missing package.
-if TYPE_CHECKING:
-    from raftsafe.node import settings
+# Modules that need the `node` extra are imported lazily, so that `run_command` can report a missing package.
+lazy from raftsafe.node import settings
+lazy from raftsafe.node.app import App
+lazy from raftsafe.node.audit import audit_log
+lazy from raftsafe.node.audit.sink import AppendFile, Output, Stream
+lazy from raftsafe.node.backup.reader import verify_file
+lazy from raftsafe.node.crypto import encrypted_identity, identity, rings
+lazy from raftsafe.node.crypto.certs import serving_certificate_json
+lazy from raftsafe.node.crypto.identity import create_identity, describe
+lazy from raftsafe.node.keys import identity_secret, kms
+lazy from raftsafe.node.keys.kms_grpc import GrpcPlugin
 
 PR_SET_DUMPABLE = 4
 M_ARENA_MAX = -8
@@ -90,10 +99,6 @@ def set_up_logging(level: str) -> None:
 
 def set_up_audit(loaded: settings.Settings, clock: Clock) -> None:
     """Send audit lines to standard output, and to SAFE_AUDIT_FILE if it is set. Raises Fatal without a root key."""
-    from raftsafe.node.audit import audit_log
-    from raftsafe.node.audit.sink import AppendFile, Output, Stream
-    from raftsafe.node.crypto import identity
-
     # Write to the descriptor: a stuck reader would block sys.stdout's lock, so the process could not exit.
     streams: dict[str, Stream] = {"standard output": Output(sys.stdout.fileno())}
     if loaded.audit_file is not None:
@@ -110,9 +115,6 @@ def run_event_loop[Result](coroutine: Coroutine[Any, Any, Result]) -> Result:
 
 async def serve() -> bool:
     """Run the node until it stops. Returns whether it must restart."""
-    from raftsafe.node import settings
-    from raftsafe.node.app import App
-
     share_heap()
     loaded = settings.load(os.environ)
     set_up_logging(loaded.log_level)
@@ -132,32 +134,21 @@ async def serve() -> bool:
 
 def init_identity(options: argparse.Namespace) -> None:
     """Create the identity, which is the root key and the CAs, unless the folder already has one."""
-    from raftsafe.node.crypto.identity import create_identity
-
     made = create_identity(options.folder, options.cluster)
     print(f"{'made' if made else 'kept'} {options.folder}", file=sys.stderr)
 
 
 def show_identity(options: argparse.Namespace) -> None:
-    from raftsafe.node.crypto.identity import describe
-
     print(json.dumps(describe(options.folder)))
 
 
 def show_audit_key(options: argparse.Namespace) -> None:
-    from raftsafe.node.crypto import identity
-
     # This is the only key that is ever printed. It decrypts nothing, and `safe audit verify --audit-key` needs it.
     print(identity.load(options.folder).audit_key.hex())
 
 
 def convert_identity(options: argparse.Namespace) -> None:
     """Encrypt or decrypt the identity Secret's data with a KMS plugin, from standard input to standard output."""
-    import msgspec
-
-    from raftsafe.node.crypto import encrypted_identity, rings
-    from raftsafe.node.keys import identity_secret, kms
-    from raftsafe.node.keys.kms_grpc import GrpcPlugin
 
     async def converted(files: dict[str, bytes]) -> dict[str, bytes]:
         """Return the Secret's files, decrypted or encrypted as the command says.
@@ -186,10 +177,6 @@ def convert_identity(options: argparse.Namespace) -> None:
 
 def verify_backup(options: argparse.Namespace) -> None:
     """Verify a backup file without a store, and print its contents as JSON."""
-    import msgspec
-
-    from raftsafe.node.backup.reader import verify_file
-
     # `safe backup verify --recovery-key` passes the key on standard input, where other processes cannot see it.
     # It is 32 bytes in hexadecimal.
     print(json.dumps(msgspec.to_builtins(verify_file(options.file, bytes.fromhex(sys.stdin.read(64))))))
@@ -197,8 +184,6 @@ def verify_backup(options: argparse.Namespace) -> None:
 
 def serving_certificate(_: argparse.Namespace) -> None:
     """Read names and a CA as JSON, and print a serving certificate for them."""
-    from raftsafe.node.crypto.certs import serving_certificate_json
-
     print(serving_certificate_json(sys.stdin.read(1 << 16)))
 
 

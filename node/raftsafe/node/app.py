@@ -58,6 +58,7 @@ from raftsafe.node.tokens.checks import TokenChecks
 from raftsafe.node.tokens.verify import own_machine
 from raftsafe.node.writes.committer import Committer
 from raftsafe.node.writes.editor import build_undo
+lazy from raftsafe.node.keys.kms_grpc import GrpcPlugin
 
 log = logging.getLogger("node")
 
@@ -161,8 +162,6 @@ class App:
         monitor = None
         secret_keeper = None
         if settings.kms_socket is not None:
-            from raftsafe.node.keys.kms_grpc import GrpcPlugin
-
             monitor = KmsMonitor(GrpcPlugin(settings.kms_socket), self.raft, self.clock, settings.name)
         if settings.namespace:
             secret_keeper = IdentityKeeper(

@@ -9,6 +9,11 @@ import asyncio
 import contextlib
 import signal
 import sys
+lazy from asyncio.subprocess import (
+    DEVNULL,  # most sidecars never start a process
+    PIPE,
+    create_subprocess_exec,
+)
 
 
 class ChildError(Exception):
@@ -17,8 +22,6 @@ class ChildError(Exception):
 
 async def run(module: str, request: bytes, timeout_seconds: float) -> bytes:
     """Pass `request` to `python -m module`, and return its output. Raises ChildError. Cancellation kills the child."""
-    from asyncio.subprocess import DEVNULL, PIPE, create_subprocess_exec  # most sidecars never start a process
-
     # Give the child the same -O or -OO option as this process.
     optimize = ["-" + "O" * sys.flags.optimize] if sys.flags.optimize else []
     try:

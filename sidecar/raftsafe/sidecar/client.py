@@ -12,6 +12,8 @@ import traceback
 from collections.abc import Mapping
 from typing import Any, Final
 
+lazy import uvloop
+
 from raftsafe.sidecar import memory
 from raftsafe.sidecar.actions import (
     Action,
@@ -401,6 +403,4 @@ class Client:
 
 def run(settings: Settings) -> int:
     """Run the client on uvloop, and return the exit code."""
-    import uvloop
-
     return uvloop.run(Client(settings).run())

@@ -9,7 +9,7 @@ A *plan* holds the rendered files of the next generation.
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import Any, Final, Protocol
 
 from raftsafe.sidecar.files import in_use, room
 from raftsafe.sidecar.files.generations import Generations, View
@@ -21,11 +21,11 @@ from raftsafe.sidecar.render.renderer import Renderer, RenderPlan, render_templa
 from raftsafe.sidecar.settings.environment import Settings
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names, reasons
-
-if TYPE_CHECKING:
-    from raftsafe.sidecar.hold.run import Hold
-    from raftsafe.sidecar.notify.run import Notifier
-    from raftsafe.sidecar.render.crashes import Crashes
+lazy from raftsafe.sidecar.files.mounted import MountedDirectories
+lazy from raftsafe.sidecar.files.plain_view import PlainView
+lazy from raftsafe.sidecar.hold.run import Hold
+lazy from raftsafe.sidecar.notify.run import Notifier
+lazy from raftsafe.sidecar.render.crashes import Crashes
 
 SWEEP_DELAY_SECONDS: Final = 1.0
 """How long a superseded generation is kept for readers that are still resolving a path into it."""
@@ -67,14 +67,10 @@ class WriteListener(Protocol):
 def _create_view(settings: Settings) -> View | None:
     """Return the other directories that show the pod's files, if any. Only a pod that has them imports their code."""
     if settings.replaced:
-        from raftsafe.sidecar.files.mounted import MountedDirectories
-
         return MountedDirectories(
             settings.target, settings.replaced, settings.file_group, settings.file_mode, settings.restricted_containers
         )
     if settings.plain_view:
-        from raftsafe.sidecar.files.plain_view import PlainView
-
         return PlainView(settings.target, settings.optional_files, settings.file_group)
     return None
 
@@ -100,10 +96,6 @@ class FileWriter:
         self._notifier: Notifier | None = None
         """Notifies the application and checks its health. None without a notify or verify rule, and in init mode."""
         if (settings.notify or settings.verify) and settings.mode == "run":
-            from raftsafe.sidecar.notify.run import (
-                Notifier,  # imported here, because it costs 60 KiB that most pods do not need
-            )
-
             self._notifier = Notifier(
                 settings.notify,
                 settings.verify,
@@ -115,8 +107,6 @@ class FileWriter:
         self._hold: Hold | None = None
         """Decides when a held pod may become Ready. None without `hold=yes`, and in init mode."""
         if settings.holds and self._notifier is not None:
-            from raftsafe.sidecar.hold.run import Hold
-
             self._hold = Hold(settings, self.files, self._notifier, self._send_report, listener.on_task_done)
 
     def recover(self) -> SavedState:
@@ -223,8 +213,6 @@ class FileWriter:
     async def _render(self, update: FilesUpdate, own_namespace: str, plan: RenderPlan) -> None:
         """Render the plan's templates in a child process, then write the files."""
         if self._crashes is None:
-            from raftsafe.sidecar.render.crashes import Crashes
-
             self._crashes = Crashes(self._settings.target)
         plan = await render_templates(plan, own_namespace, self._crashes)
         self._rendering = None

@@ -16,6 +16,7 @@ from raftsafe.applier.plan import History
 from raftsafe.applier.reconcile import Server, reconcile
 from raftsafe.applier.secret import Secret, read
 from raftsafe.applier.settings import Settings
+lazy from raftsafe.applier import mysql, postgresql, redis
 
 _RECHECK_SECONDS: Final = 60
 """The applier has no timer: only the sidecar knows whether the files are current, and can report a failure."""
@@ -40,16 +41,10 @@ def _session_for(settings: Settings) -> _Session:
     """Import only the driver that is needed."""
     match kind := settings.kind:
         case Kind.POSTGRESQL:
-            from raftsafe.applier import postgresql
-
             return postgresql.session
         case Kind.MYSQL:
-            from raftsafe.applier import mysql
-
             return mysql.session
         case Kind.REDIS:
-            from raftsafe.applier import redis
-
             return redis.session
         case _:
             assert_never(kind)

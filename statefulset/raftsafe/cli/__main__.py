@@ -7,6 +7,7 @@ import gc
 import os
 import resource
 import sys
+lazy from importlib.metadata import packages_distributions
 
 from raftsafe.terminal import program
 from raftsafe.version import VERSION
@@ -27,8 +28,6 @@ def _print_version_if_requested() -> bool:
 
 def _package_conflict_advice() -> str:
     """Return advice for the error message if another project has installed packages with our names; otherwise ""."""
-    from importlib.metadata import packages_distributions
-
     distributions = packages_distributions()
     others = {project for name in ("node", "sidecar", "statefulset") for project in distributions.get(name, ())} - {
         "raftsafe"

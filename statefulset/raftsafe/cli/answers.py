@@ -12,6 +12,7 @@ from raftsafe.model.api import routes
 from raftsafe.model.api.answers import Secret, Version
 from raftsafe.model.api.answers_changes import Change
 from raftsafe.terminal import output
+lazy from raftsafe.client.advice import setting_notes  # slow to import
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -30,8 +31,6 @@ def note_canary_skipped(names: str) -> None:
 
 def note_pruned(names: str) -> None:
     """Report that the store removed older versions of these secrets to stay within a quota."""
-    from raftsafe.client.advice import setting_notes  # slow to import
-
     output.note(f"note: {setting_notes.describe_pruned(names)}")
 
 

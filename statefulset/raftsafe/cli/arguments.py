@@ -15,6 +15,7 @@ from raftsafe.client import discovery
 from raftsafe.client.connection import ClusterOptions
 from raftsafe.sidecar.wire import names
 from raftsafe.terminal import output, reader
+lazy from raftsafe.cli.complete import secret_names
 
 if TYPE_CHECKING:
     TextType = click.ParamType[str]
@@ -49,8 +50,6 @@ class SecretName(TextType):
 
     def shell_complete(self, ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
         """Suggest the names of stored secrets."""
-        from raftsafe.cli.complete import secret_names
-
         root_params = ctx.find_root().params  # completion runs no command, so `obj` is not set
         context = root_params.get("context") or ""
         has_namespace = ctx.find_root().get_parameter_source("namespace") is click.core.ParameterSource.COMMANDLINE

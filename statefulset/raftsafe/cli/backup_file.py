@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, BinaryIO, Final
+lazy import tempfile
 
 from raftsafe.client.errors import REFUSED, ClientError, reading, usage
 from raftsafe.kube.transport.http import Upload
@@ -71,8 +72,6 @@ def open_backup(path: Path) -> Iterator[Backup]:
 
 def _copy_to_temporary_file(pipe: BinaryIO, stack: contextlib.ExitStack) -> BinaryIO:
     """Copy a backup from a pipe to a temporary file, which `stack` closes. Raises ClientError."""
-    import tempfile
-
     head, _ = _read_header(pipe)  # what is not a backup is refused before it is copied
     try:
         with signals.as_interrupt():  # on some file systems it has a name for a moment

@@ -15,6 +15,11 @@ from raftsafe.model.api.answers_changes import (
 )
 from raftsafe.model.attributes import Attributes
 from raftsafe.terminal import output
+lazy from raftsafe.client.advice import (
+    setting_notes,  # slow to import
+    write_notes,  # slow to import
+)
+lazy from raftsafe.client.advice.note import LOGINS_AT_RISK  # slow to import
 
 _CANARY_MESSAGES: Final = {
     "continued": "the canary of {name} continues",
@@ -93,20 +98,13 @@ def _describe_progress(name: str, report: InProgress) -> Iterator[str]:
 
 # Released names, which raftsafe itself no longer uses.
 def describe_rotation_end(answer: Written | AppliedSecret, *, canary: bool) -> str:
-    from raftsafe.client.advice import setting_notes  # slow to import
-
     return setting_notes.describe_rotation_end(answer, canary=canary)
 
 
 def warn(answer: Written | AppliedSecret, *, dry_run: bool = False) -> None:
-    from raftsafe.client.advice import write_notes  # slow to import
-    from raftsafe.client.advice.note import LOGINS_AT_RISK  # slow to import
-
     notes = write_notes.about_contents(answer, is_dry_run=dry_run)
     output.note_each(each for each in notes if dry_run or each.reason != LOGINS_AT_RISK)
 
 
 def warn_of_later_start(answer: Written | AppliedSecret, change: Attributes, *, canary: bool) -> None:
-    from raftsafe.client.advice import setting_notes  # slow to import
-
     output.note_each(setting_notes.about_later_start(answer, change, int(time.time() * 1000), canary=canary))

@@ -20,6 +20,7 @@ from raftsafe.client.connection import ClusterOptions
 from raftsafe.install.installation import NAMESPACE
 from raftsafe.sidecar.wire import names
 from raftsafe.version import DOCS, VERSION
+lazy from raftsafe.dev.errors import require_linux
 
 COMMANDS = {
     "put": "raftsafe.cli.commands.put:put",
@@ -166,7 +167,6 @@ def _unavailable_command(name: str, package: str) -> click.Command:
     def run() -> None:
         if name == "dev":
             refuse_in_image(name, extra="dev")
-            from raftsafe.dev.errors import require_linux
 
             require_linux(name)  # elsewhere, no package would help
         install_command = f"pip install 'raftsafe[{'dev' if name == 'dev' else extra_of(package)}]'"

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Sequence
 from typing import Final
+lazy import difflib  # only a mistake needs it
 
 import click
 
@@ -80,8 +81,6 @@ _ATTACHED_FORMAT: Final = re.compile(r"(?:-o=?|--output=)(\w+)")
 
 def suggest_command(word: str, known: list[str]) -> str:
     """Return the command that an unknown word probably means, or ""."""
-    import difflib  # only a mistake needs it
-
     if SUGGESTIONS.get(word) in known:
         return SUGGESTIONS[word]
     for command in known:

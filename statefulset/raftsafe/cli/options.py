@@ -3,7 +3,7 @@
 import os
 import sys
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
 import click
 
@@ -13,10 +13,7 @@ from raftsafe.client.connection import ClusterOptions
 from raftsafe.client.errors import REFUSED, ClientError, usage
 from raftsafe.sidecar.settings import duration
 from raftsafe.terminal import output
-
-if TYPE_CHECKING:
-    from raftsafe.client.http import Client
-
+lazy from raftsafe.client.http import Client  # slow to import, and --help does not need it
 
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON, errors too (on standard error).")
 
@@ -178,6 +175,5 @@ def client(timeout: float) -> Client:
     connection = discovery.find(os.environ, os.getuid(), cluster=cluster())
     if connection.notice:
         output.note(connection.notice)
-    from raftsafe.client.http import Client  # slow to import, and --help does not need it
 
     return Client(connection, timeout, on_change=Changes.record)

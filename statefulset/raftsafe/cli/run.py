@@ -5,6 +5,7 @@ Neither a traceback nor the message of an unexpected error is printed, because e
 
 import os
 from collections.abc import Sequence
+lazy import traceback
 
 import click
 
@@ -18,8 +19,6 @@ from raftsafe.terminal import hints, output, reader, signals
 
 def _internal_error(error: Exception) -> ClientError:
     """Describe an unexpected exception by its type and source line only."""
-    import traceback
-
     frame = traceback.extract_tb(error.__traceback__)[-1]
     where = f"{os.path.basename(frame.filename)}:{frame.lineno}"
     hint = "this is a bug; please report it with this line"

@@ -23,6 +23,7 @@ from raftsafe.client.connection import ClusterOptions, Connection
 from raftsafe.client.errors import ClientError, usage
 from raftsafe.install.installation import NAMESPACE
 from raftsafe.terminal import reader
+lazy from raftsafe.client.tunnel import connect  # most commands need no API server
 
 SOCKET = Path("/run/raftsafe/admin/admin.sock")
 """The path of a store node's admin socket, as set by the manifests."""
@@ -151,7 +152,6 @@ def _connect_to_cluster(env: Mapping[str, str], cluster: ClusterOptions) -> Conn
                 "secrets of a namespace, put it after the command: `list --namespace NAMESPACE`"
             )
         raise usage("there is no kubeconfig", hint)
-    from raftsafe.client.tunnel import connect  # most commands need no API server
 
     return connect(path, cluster)
 

@@ -9,6 +9,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+lazy from rich.console import Console
+lazy from rich.live import Live
+lazy from rich.text import Text
+
 from raftsafe.client import discovery
 from raftsafe.client.errors import DONE, REFUSED
 from raftsafe.dev import demo as demo_setup
@@ -16,6 +20,7 @@ from raftsafe.dev import programs
 from raftsafe.dev.errors import DevError
 from raftsafe.dev.harness import DevCluster, Options
 from raftsafe.terminal import output, signals
+lazy from raftsafe.dev import view
 
 if TYPE_CHECKING:
     from raftsafe.dev.view import Snapshot
@@ -105,8 +110,6 @@ def how_to(cluster: DevCluster, expected: Path, safe: str) -> str:
 
 def _print_store_nodes(cluster: DevCluster) -> Snapshot:
     """Print the process of each store node, which the tutorial asks to kill. Return the state of the cluster."""
-    from raftsafe.dev import view
-
     snapshot = view.observe(cluster)
     for name in cluster.names:
         output.say(f"{name}: {snapshot.processes[name]}")
@@ -118,17 +121,12 @@ def _show(cluster: DevCluster, events: EventPrinter, safe: str, before: Snapshot
 
     The first lines describe the whole cluster, unless its state `before` is given.
     """
-    from raftsafe.dev import view
-
     if not sys.stdout.isatty():
         events.sink = _print_line
         for after in _snapshots(cluster):
             for line in view.changes(before, after):
                 events(line)
             before = after
-    from rich.console import Console
-    from rich.live import Live
-    from rich.text import Text
 
     console = Console()
     live = Live(view.render(view.observe(cluster), safe), console=console, auto_refresh=False)
@@ -145,8 +143,6 @@ def _show(cluster: DevCluster, events: EventPrinter, safe: str, before: Snapshot
 
 def _snapshots(cluster: DevCluster) -> Iterator[Snapshot]:
     """Yield the state of the cluster forever: at every refresh while something happens, and less often otherwise."""
-    from raftsafe.dev import view
-
     pace = view.Pace()
     while True:
         if pace.is_due(view.activity(cluster), time.monotonic()):

@@ -12,6 +12,8 @@ import os
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any
 
+lazy import yaml
+
 from raftsafe.kube.endpoint import MAX_FILE_BYTES, warn
 from raftsafe.kube.errors import ForbiddenError
 from raftsafe.sidecar.settings import saved_text
@@ -198,7 +200,6 @@ def parsed(text: str, report_dropped: Callable[[Iterable[str]], None] = lambda _
             document = json.loads(text)
             report_dropped(yaml_diagnosis.dropped_from_json(text))
             return document
-    import yaml
 
     try:
         report_dropped(list(yaml_diagnosis.dropped(structure.yaml_events(text, MAX_NODES))))
@@ -213,8 +214,6 @@ def parsed(text: str, report_dropped: Callable[[Iterable[str]], None] = lambda _
 @functools.cache
 def loader() -> Any:
     """Return PyYAML's safe loader, changed so that dates and `=` remain strings, as they do for kubectl."""
-    import yaml
-
     loader_class: Any = type("Loader", (getattr(yaml, "CSafeLoader", yaml.SafeLoader),), {})
     for tag in ("timestamp", "value"):
         loader_class.add_constructor(f"tag:yaml.org,2002:{tag}", loader_class.construct_yaml_str)

@@ -17,7 +17,7 @@ import json
 import os
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import quote
 
 from raftsafe.kube import signing_request
@@ -26,10 +26,10 @@ from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.kube.files import ConfigMapping, load, unusable
 from raftsafe.kube.session import Session
 from raftsafe.model.kube import kube_paths
-
-if TYPE_CHECKING:
-    from raftsafe.kube.api import Api
-    from raftsafe.kube.forward import PodPort
+lazy from raftsafe.kube import provider
+lazy from raftsafe.kube.api import Api
+lazy from raftsafe.kube.forward import PodPort  # slow to import
+lazy from raftsafe.kube.plugin import Plugin
 
 TOKEN_SECONDS: Final = 3600
 """Lifetime of a requested token; the API server grants no less than 600."""
@@ -100,8 +100,6 @@ class KubeconfigUser:
     @functools.cached_property
     def api(self) -> Api:
         """The full client, which is slow to import."""
-        from raftsafe.kube.api import Api
-
         return Api(self.endpoint)
 
     def bearer(self) -> str:
@@ -156,8 +154,6 @@ class KubeconfigUser:
 
     def dial(self, namespace: str, pod: str, port: int, seconds: float) -> PodPort:
         """Open a port-forward to a pod. Raise OSError, or its subclass NoRouteError with the cause."""
-        from raftsafe.kube.forward import PodPort  # slow to import
-
         return PodPort(self.session, namespace, pod, port, seconds)
 
     def _token(self) -> str:
@@ -192,12 +188,8 @@ def _credentials(
     elif user.text("username"):
         header = functools.partial(basic, user.text("username"), user.text("password"))
     elif user.values.get("auth-provider"):
-        from raftsafe.kube import provider
-
         header = provider.authorization(name, user)
     elif user.values.get("exec") and not (user.text("client-certificate") or user.text("client-certificate-data")):
-        from raftsafe.kube.plugin import Plugin
-
         plugin = Plugin(user.part("exec"), cluster, authority, time.time)
         return plugin.login, plugin.forget
     certificate = user.data("client-certificate")

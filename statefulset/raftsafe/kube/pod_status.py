@@ -7,6 +7,7 @@ from typing import Final
 from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from raftsafe.model.kube.timestamps import milliseconds
 from raftsafe.sidecar.wire.sentences import HINT, LAST_AUDIT_LINES, NODE_ERROR
+lazy from raftsafe.model.kube.pod import decode  # here, so that `safe` starts without it
 
 NORMAL_STATES: Final = (("waiting", "PodInitializing"), ("terminated", "Completed"))
 """Container states that are no problem: it has not started yet, or it has completed."""
@@ -147,6 +148,4 @@ ready = is_serving
 
 def abandoned(pod: Document) -> bool:
     """Return whether the pod's status shows that its Kubernetes node is NotReady."""
-    from raftsafe.model.kube.pod import decode  # here, so that `safe` starts without it
-
     return decode(pod).status.is_abandoned

@@ -24,6 +24,10 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 from urllib.parse import quote_plus, urlencode, urlsplit
 
+lazy import yaml
+lazy from kubernetes.client import Configuration
+lazy from kubernetes.config.kube_config import KubeConfigLoader
+
 from raftsafe.kube import files
 from raftsafe.kube.endpoint import Endpoint, Login, basic, bearer, warn
 from raftsafe.kube.errors import CredentialsError, ForbiddenError, describe_connection_error
@@ -201,7 +205,6 @@ def with_tokens(text: str, user: str, tokens: Mapping[str, str]) -> str:
     The text is edited in place, because dumping it would drop comments, and PyYAML leaves strings unquoted that kubectl
     reads as numbers. The result is parsed again to verify that nothing else changed.
     """
-    import yaml
 
     def child(node: Any, name: str) -> Any:
         return next(value for key, value in node.value if key.value == name)
@@ -238,9 +241,6 @@ def with_tokens(text: str, user: str, tokens: Mapping[str, str]) -> str:
 
 def _gcp(provider: files.ConfigMapping) -> Callable[[], str]:
     """Return a header function that uses the `kubernetes` package's gcp provider, which sees only its own settings."""
-    from kubernetes.client import Configuration
-    from kubernetes.config.kube_config import KubeConfigLoader
-
     # The package loads only whole kubeconfigs, so wrap the provider's settings in a minimal one.
     document = {
         "clusters": [{"name": "", "cluster": {}}],

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final, TextIO
+lazy import shutil
 
 from raftsafe.terminal import hints, tables
 
@@ -22,8 +23,6 @@ _UNBROKEN: Final = r"(?:`[^`]*`|(?<!\S)(?:safe|kubectl|helm) [^,;`]*|\S)+"
 
 def width() -> int:
     """Return COLUMNS, or else the width of the terminal, or else 80."""
-    import shutil
-
     return shutil.get_terminal_size().columns
 
 

@@ -13,6 +13,8 @@ import sys
 from collections.abc import Iterator
 from typing import Any, Final
 
+lazy import yaml
+
 from raftsafe.sidecar.settings import saved_text
 
 MAX_DEPTH: Final = 100
@@ -76,8 +78,6 @@ def yaml_events(text: str, nodes: int) -> Iterator[Any]:
     """Yield PyYAML's events, and raise TooComplexError as soon as the document exceeds a limit. `nodes` is the limit on
     keys and values, with aliases expanded.
     """
-    import yaml
-
     # `count` is the number of nodes so far, and is what the limit applies to. `weight` is the same, except that a long
     # text counts as several nodes. `anchors` has the weight of each anchored node, which an alias adds to both.
     anchors: dict[str, int] = {}

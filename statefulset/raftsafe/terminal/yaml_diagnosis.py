@@ -9,6 +9,8 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
+lazy import yaml
+
 from raftsafe.sidecar.settings import saved_text
 from raftsafe.terminal.structure import line_of
 
@@ -85,8 +87,6 @@ class _Collection:
 
 def dropped(events: Iterable[Any]) -> Iterator[str]:
     """Describe what a reader of one document loses: values of repeated keys, and later documents."""
-    import yaml
-
     parents: list[_Collection] = []
     documents = 0
     for event in events:

@@ -6,6 +6,8 @@ Only Kubernetes knows such a pod, so the cause comes from its status and from it
 from collections.abc import Mapping
 from typing import Any, Final
 
+lazy from raftsafe.model.kube.pod import decode  # here, so that `safe` starts without it
+
 ACCOUNT_RECREATED: Final = "account_recreated"
 ACCOUNT_DELETED: Final = "account_deleted"
 SIDECAR_DOWN: Final = "sidecar_down"
@@ -38,6 +40,4 @@ def cause(pod_created_ms: int, account_created_ms: int | None, sidecar_down: boo
 
 def is_sidecar_down(pod: Mapping[str, Any]) -> bool:
     """Return whether the status of a Pod object shows that a long-running sidecar is not ready."""
-    from raftsafe.model.kube.pod import decode  # here, so that `safe` starts without it
-
     return decode(pod).is_sidecar_down

@@ -22,6 +22,7 @@ import signal
 import sys
 from collections.abc import Iterator
 from typing import Final, NamedTuple
+lazy import http.client
 
 import msgpack
 
@@ -31,6 +32,8 @@ from raftsafe.sidecar.settings.route import LOOPBACK, Route
 from raftsafe.sidecar.wire import sentences
 from raftsafe.sidecar.wire.reasons import is_absence
 from raftsafe.sidecar.wire.sentences import NotifyWords
+lazy from raftsafe.sidecar import child_process  # imported here, so that the child process does not load asyncio
+lazy from raftsafe.sidecar.notify import http as http_client
 
 PROCESS_OVERHEAD_SECONDS: Final = 2.0
 """Time for the child process to start and exit, in addition to the request's timeout."""
@@ -76,8 +79,6 @@ async def send(rule: NotifyRule | VerifyRule, retried_error: str = "") -> str:
 
 async def probe(rule: NotifyRule | VerifyRule, route: Route = LOOPBACK) -> Outcome:
     """Send the HTTP request of a rule from a child process."""
-    from raftsafe.sidecar import child_process  # imported here, so that the child process does not load asyncio
-
     request: bytes = msgpack.packb([rule.what, rule.target, rule.timeout, *dataclasses.astuple(route)])
     seconds = rule.timeout + PROCESS_OVERHEAD_SECONDS
     try:
@@ -301,10 +302,6 @@ def _is_only_process(proc: str) -> bool:
 
 
 def _request(method: str, url: str, seconds: float, route: Route = LOOPBACK) -> Outcome:
-    import http.client
-
-    from raftsafe.sidecar.notify import http as http_client
-
     hosts, port, path = parse_loopback_url(url)
     if route.address:
         hosts = (route.address,)

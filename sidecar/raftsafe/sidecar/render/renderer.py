@@ -38,6 +38,9 @@ from raftsafe.sidecar.settings.render_rules import ENVIRON, MAX_TEMPLATE_CHARACT
 from raftsafe.sidecar.settings.replacement import Volume
 from raftsafe.sidecar.wire.messages import Secret
 from raftsafe.sidecar.wire.names import MAX_SECRETS
+lazy from raftsafe.sidecar.render import inputs as template_inputs
+lazy from raftsafe.sidecar.render import replaced  # imported here, because many pods do not need it
+lazy from raftsafe.sidecar.settings import saved_text  # imported here, because most pods have no template file
 
 if TYPE_CHECKING:
     from raftsafe.sidecar.render.crashes import Crashes
@@ -147,10 +150,6 @@ class Renderer:
             return
 
         if rule.format == TEMPLATE:
-            from raftsafe.sidecar.render import (
-                inputs as template_inputs,  # imported here, because most pods have no template
-            )
-
             readable = template_inputs.readable(template, names, own_namespace)
             unread = set(names).difference(readable)
             names = readable
@@ -190,8 +189,6 @@ class Renderer:
 
     def _render_replaced(self, plan: RenderPlan, rule: RenderRule, checksum: int, secrets: formats.Secrets) -> None:
         """Render a bundle into the plan. A running pod's volume gets the keys that exist. Raises RenderError."""
-        from raftsafe.sidecar.render import replaced  # imported here, because many pods do not need it
-
         try:
             plan.rendered[rule.path] = RenderedFile(checksum, replaced.render(rule, secrets), rule.mode)
         except RenderError as error:
@@ -335,8 +332,6 @@ async def render_templates(plan: RenderPlan, own_namespace: str, crashes: Crashe
 
     With `crashes`, a template that keeps getting the sidecar killed fails without an attempt.
     """
-    from raftsafe.sidecar.render import inputs as template_inputs
-
     if crashes is None:
         return await _render_group(plan, own_namespace)
     sources = plan.templates
@@ -400,8 +395,6 @@ def _has_new_content(plan: RenderPlan, path: str) -> bool:
 
 async def _render_in_child(plan: RenderPlan, own_namespace: str) -> RenderPlan:
     """Render the plan's templates in one child process, and return a copy of the plan with the results."""
-    from raftsafe.sidecar.render import inputs as template_inputs
-
     if not plan.templates:
         return plan
     secrets = {name: plan.secrets[name] for _, _, names in plan.templates for name in names}
@@ -450,7 +443,6 @@ def _load_template(rule: RenderRule) -> str:
     """Return the text of a rule's template, or "" for a built-in format. Raises RenderError."""
     if not rule.template_file:
         return rule.template
-    from raftsafe.sidecar.settings import saved_text  # imported here, because most pods have no template file
 
     max_bytes = 4 * MAX_TEMPLATE_CHARACTERS + 4  # up to four bytes per character, and a byte-order mark
     try:

@@ -22,6 +22,7 @@ from raftsafe.sidecar.settings.notify_rule import NotifyRule, VerifyRule
 from raftsafe.sidecar.settings.render_rules import RenderRule
 from raftsafe.sidecar.settings.replacement import Replacement
 from raftsafe.sidecar.wire import names
+lazy from raftsafe.sidecar.wire import messages  # imported here, because `check` runs every second while a pod starts
 
 ALLOW_DISK: Final = "write-plaintext-to-disk"
 """The only accepted value of SAFE_ALLOW_DISK. It spells out the consequence, so that nobody sets it unawares."""
@@ -242,8 +243,6 @@ def _read_hold(env: Mapping[str, str]) -> bool:
 
 def _check_pod_name(text: str) -> str:
     """Check that the pod's name is valid in a HELLO message."""
-    from raftsafe.sidecar.wire import messages  # imported here, because `check` runs every second while a pod starts
-
     if len(text) > messages.MAX_WORD or not text.isascii() or not text.isprintable():
         raise VariableError("SAFE_POD", f" must be at most {messages.MAX_WORD} printable ASCII characters")
     return text

@@ -17,6 +17,9 @@ from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.model.api import routes
 from raftsafe.model.kube import kube_paths
 from raftsafe.terminal import output
+lazy from raftsafe.client.advice import unrequested  # slow to import
+lazy from raftsafe.control.controller.safesecrets import drift  # slow to import
+lazy from raftsafe.model.kube import pods as specs  # slow to import
 
 if TYPE_CHECKING:
     from raftsafe.client.connection import Tunnel
@@ -45,8 +48,6 @@ def warn_of_reverts(
 
     def find(tunnel: Tunnel) -> Iterator[str]:
         for name, resource in _safe_secrets(tunnel, set(names)):
-            from raftsafe.control.controller.safesecrets import drift  # slow to import
-
             text = drift.forecast(resource, _read(client, name), wrote_fields)
             if text:
                 yield f"warning: {text}"
@@ -63,8 +64,6 @@ def warn_of_readers(client: Client, grants: Mapping[str, Collection[str]]) -> No
     """Name the workloads to which these grants, by secret, give a secret that they never asked for."""
 
     def find(tunnel: Tunnel) -> Iterator[str]:
-        from raftsafe.client.advice import unrequested  # slow to import
-
         namespaces = {grant.partition("/")[0] for workloads in grants.values() for grant in workloads}
         pods: Iterable[dict[str, Any]] | None
         pods = many_namespaces.objects(tunnel, kube_paths.PODS, namespaces, labelSelector=_INJECTED)
@@ -211,8 +210,6 @@ def note_not_requested(client: Client, workload: str, verdicts: Iterable[Verdict
     granted = [verdict.secret for verdict in verdicts if verdict.allowed]
 
     def find(tunnel: Tunnel) -> Iterator[str]:
-        from raftsafe.model.kube import pods as specs  # slow to import
-
         namespace, _, account = workload.partition("/")
         pods = _injected_pods(tunnel, namespace, fieldSelector=kube_paths.by_account(account))
         names = granted

@@ -27,6 +27,10 @@ from raftsafe.model.api.answers_consumers import Consumers
 from raftsafe.model.api.requests import Declared
 from raftsafe.model.attributes import Attributes
 from raftsafe.terminal import output
+lazy from raftsafe.client.rollouts import (
+    evidence,  # slow to import
+    whole_restarts,  # slow to import
+)
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -158,8 +162,6 @@ def _is_repeat(client: Client, write: advised_write.Write, answer: advised_write
 
 
 def _ask_consumers(client: Client, stored: Secret) -> Consumers:
-    from raftsafe.client.rollouts import evidence  # slow to import
-
     if not stored.grants:  # no pod can have it
         return Consumers()
     ask = functools.partial(evidence.ask_consumers, client, stored.name)
@@ -167,8 +169,6 @@ def _ask_consumers(client: Client, stored: Secret) -> Consumers:
 
 
 def _warn_of_whole_restarts(name: str, consumers: Consumers, *, pause: bool = False) -> None:
-    from raftsafe.client.rollouts import whole_restarts  # slow to import
-
     for warning in whole_restarts.describe(consumers, pause=pause):
         output.note(f"warning: {name}: {warning}")
     if consumers.error:

@@ -32,6 +32,8 @@ from raftsafe.model.attributes import NONE, RECIPE, WINDOW_KEPT, Attributes
 from raftsafe.model.levels import Level
 from raftsafe.sidecar.wire import names
 from raftsafe.terminal import output
+lazy from raftsafe.cli.advice import canary_notes  # slow to import, and most files have no canary
+lazy from raftsafe.cli.input import apply_files
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -111,8 +113,6 @@ def apply(
     tried again. A file with values in it is itself a secret: keep it in memory (/dev/shm), or refer to other files
     from it.
     """
-    from raftsafe.cli.input import apply_files
-
     secrets = apply_files.read_secrets(paths, namespace or "")
     secret_batches = batches.split(secrets)
     if len(secret_batches) > 1:
@@ -261,8 +261,6 @@ def _note_canaries(
     if skipped:
         answers.note_canary_skipped(output.few(skipped, MAX_NAMES_SHOWN))
     if started:
-        from raftsafe.cli.advice import canary_notes  # slow to import, and most files have no canary
-
         consumers = {
             secret.name: write_warnings.consumers_after(listings.get(secret.name), secret, secret.grants)
             for secret in secrets

@@ -28,6 +28,7 @@ from raftsafe.model.api import queries, requests, routes
 from raftsafe.model.api.answers_cluster import Contents
 from raftsafe.sidecar.wire import sentences
 from raftsafe.terminal import output, signals
+lazy from raftsafe.cli import recovery
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -60,8 +61,6 @@ def keygen(file: Path, replace: bool, timeout: float) -> None:
     The store gets only the public key, as the secret raftsafe/recovery-key. Keep FILE in two places, away from the
     cluster and the backups: without it, only the store that created a backup can decrypt it.
     """
-    from raftsafe.cli import recovery
-
     text, public_key, key_id = recovery.generate_key()
     piped = backup_file.is_pipe(file)
     body = requests.Put(fields={"value": base64.b64encode(public_key)}, if_version=None if replace else 0)
@@ -283,8 +282,6 @@ def verify(file: Path, key_file: Path | None, as_json: bool, timeout: float) -> 
     The store that created it decrypts it and records the verification. With the recovery key, no store is needed. Exit
     code 1: the backup is damaged or cannot be decrypted.
     """
-    from raftsafe.cli import recovery
-
     opened = click.get_current_context().with_resource(backup_file.open_backup(file))
     if key_file is not None:
         contents = _verify_offline(opened, recovery.decrypt_backup_key(opened.header, key_file))

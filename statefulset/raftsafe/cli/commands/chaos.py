@@ -19,9 +19,19 @@ from raftsafe.client.errors import DONE, REFUSED, usage
 from raftsafe.model import shell
 from raftsafe.sidecar.settings.duration import SECOND, nanoseconds
 from raftsafe.terminal import output
+lazy from raftsafe.client import discovery, tunnel
+lazy from raftsafe.dev.chaos import pods as cluster_run
+lazy from raftsafe.dev.chaos import report
+lazy from raftsafe.dev.chaos.local import PARTITION_SECONDS, run
+lazy from raftsafe.dev.chaos.plan import PlanError, RunSettings
+lazy from raftsafe.dev.chaos.resources import new_workspace
+lazy from raftsafe.dev.chaos.target import TargetError, check
+lazy from raftsafe.dev.chaos.verdict import judge
+lazy from raftsafe.dev.errors import require_linux
+lazy from raftsafe.terminal import signals
 
 if TYPE_CHECKING:
-    from raftsafe.dev.chaos.plan import Order, RunSettings
+    from raftsafe.dev.chaos.plan import Order
     from raftsafe.dev.chaos.verdict import RunRecord
     from raftsafe.kube.kubeconfig import KubeconfigUser
 
@@ -159,13 +169,9 @@ def local(
       safe chaos local --partition                          drop packets instead of killing nodes
     """
     refuse_in_image("chaos local", extra="dev", exit_code=REFUSED)
-    from raftsafe.dev.errors import require_linux
 
     require_linux("chaos local")
     global_options.note_ignored()
-    from raftsafe.dev.chaos.local import PARTITION_SECONDS, run
-    from raftsafe.dev.chaos.plan import PlanError, RunSettings
-    from raftsafe.terminal import signals
 
     seed = new_seed() if seed is None else seed
     settings = RunSettings(
@@ -220,11 +226,6 @@ def pods(
       safe chaos pods --namespace raftsafe --force --duration 10m --sequence serial --percentage 100
     """
     user, path = kubeconfig_user(namespace)
-    from raftsafe.dev.chaos import pods as cluster_run
-    from raftsafe.dev.chaos.plan import PlanError, RunSettings
-    from raftsafe.dev.chaos.resources import new_workspace
-    from raftsafe.dev.chaos.target import TargetError, check
-    from raftsafe.terminal import signals
 
     if duration > cluster_run.MAX_DURATION_SECONDS:
         raise usage("--duration is at most 2h: the kubelet does not keep more of the writer's log")
@@ -265,8 +266,6 @@ def kubeconfig_user(namespace: str) -> tuple[KubeconfigUser, str]:
 
     Raises ClientError (usage) if there is none, or if the settings may select a different store than `namespace`.
     """
-    from raftsafe.client import discovery, tunnel
-
     cluster = options.cluster()
     if cluster.is_dev:
         raise usage("a `safe dev` has no pods", "`safe chaos local` starts its own store")
@@ -311,9 +310,6 @@ def print_progress(line: str) -> None:
 
 def print_report(record: RunRecord, repeat_command: str, as_json: bool, page: Path | None) -> int:
     """Print the verdict, write the HTML report if `page` is given, and return the exit code."""
-    from raftsafe.dev.chaos import report
-    from raftsafe.dev.chaos.verdict import judge
-
     verdict = judge(record)
     if as_json:
         output.say_json({**verdict.as_json(), "again": repeat_command})

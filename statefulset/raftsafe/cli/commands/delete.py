@@ -12,6 +12,11 @@ from raftsafe.client.errors import DONE, REFUSED, ClientError, usage
 from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers_changes import Written
 from raftsafe.terminal import output
+lazy from raftsafe.cli.usage.losses import (
+    Loss,  # slow to import
+    Losses,  # slow to import
+    describe_use_by_store,  # slow to import
+)
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -39,8 +44,6 @@ def _change_each(
     A refusal does not stop the remaining changes, but any other error does. The error codes in `ignored` count as
     success. If the change `withdraws` a secret, the pods and workloads that lose it are named.
     """
-    from raftsafe.cli.usage.losses import Loss, Losses  # slow to import
-
     names_losses = withdraws and not as_json
     if names_losses:
         _warn_of_use_by_store(names)
@@ -86,16 +89,12 @@ def _print_error(error: ClientError, name: str, remaining: Sequence[str], as_jso
 
 
 def _warn_of_use_by_store(names: Sequence[str]) -> None:
-    from raftsafe.cli.usage.losses import describe_use_by_store  # slow to import
-
     for warning in filter(None, map(describe_use_by_store, names)):
         output.note(warning)
 
 
 def _warn_before_question(names: Sequence[str], timeout: float) -> None:
     """Name everything that would lose these secrets, while the user can still decline."""
-    from raftsafe.cli.usage.losses import Losses  # slow to import
-
     _warn_of_use_by_store(names)
     with options.client(timeout) as client, Losses(client.connection) as losses:
         found = [losses.look_up(name) for name in names]

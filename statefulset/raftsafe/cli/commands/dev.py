@@ -10,6 +10,10 @@ from raftsafe.client.errors import usage
 from raftsafe.dev import programs
 from raftsafe.dev.errors import require_linux
 from raftsafe.terminal import signals
+lazy from raftsafe.dev import demo as demo_setup
+lazy from raftsafe.dev import run
+lazy from raftsafe.dev.check.run import run as run_checks
+lazy from raftsafe.dev.harness import Options
 
 
 @parsing.command()
@@ -86,10 +90,6 @@ def dev(
     if demo and (check or keep is not None or _is_given(ctx, "workloads")):
         raise usage("--demo starts with its own secret and three pods: omit --check, --dir and --workloads")
     global_options.note_ignored()
-    from raftsafe.dev import demo as demo_setup
-    from raftsafe.dev import run
-    from raftsafe.dev.check.run import run as run_checks
-    from raftsafe.dev.harness import Options
 
     # Unless --port is given, a check uses free ports.
     if check and not _is_given(ctx, "port"):

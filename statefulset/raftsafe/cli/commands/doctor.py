@@ -11,6 +11,15 @@ import click
 from raftsafe.cli import arguments, options, parsing
 from raftsafe.client.errors import DONE, REFUSED, UNAVAILABLE, ClientError
 from raftsafe.terminal import hints, output
+lazy from raftsafe.cli.doctor import scope
+lazy from raftsafe.cli.doctor.facts import Unknown, why_unavailable
+lazy from raftsafe.cli.doctor.findings import WORST_FIRST, examine, relevant, report, summary
+lazy from raftsafe.cli.doctor.gathering.gather import gather_from
+lazy from raftsafe.cli.doctor.moves import checks
+lazy from raftsafe.cli.doctor.moves import report as moves_report
+lazy from raftsafe.cli.doctor.moves.gathering import gather
+lazy from raftsafe.cli.doctor.target import find_target
+lazy from raftsafe.cli.input.manifest_files import read_objects
 
 if TYPE_CHECKING:
     from raftsafe.cli.doctor.finding import Finding
@@ -56,9 +65,6 @@ def doctor(
     Exit code 0: no check failed (warnings are allowed); 1: a check failed; 3: a check was skipped because the store,
     the API server or a webhook did not answer. A check that you lack a permission for is skipped with exit code 0.
     """
-    from raftsafe.cli.doctor.findings import summary
-    from raftsafe.cli.doctor.target import find_target
-
     target = find_target(os.environ, os.getuid(), options.cluster())
     if paths:
         result = _check_manifests(target, paths, namespace or target.default_namespace, timeout)
@@ -93,11 +99,6 @@ def _as_json(finding: Finding) -> dict[str, str]:
 
 
 def _check_manifests(target: Target, paths: Sequence[Path], namespace: str, timeout: float) -> _Result:
-    from raftsafe.cli.doctor.moves import checks
-    from raftsafe.cli.doctor.moves import report as moves_report
-    from raftsafe.cli.doctor.moves.gathering import gather
-    from raftsafe.cli.input.manifest_files import read_objects
-
     scene, workloads = gather.for_manifests(target, read_objects(paths, namespace), timeout)
     findings = _worst_first(checks.examine(scene, workloads))
     outages = scene.outages
@@ -108,13 +109,6 @@ def _check_manifests(target: Target, paths: Sequence[Path], namespace: str, time
 
 
 def _check_installation(target: Target, namespace: str, timeout: float) -> _Result:
-    from raftsafe.cli.doctor import scope
-    from raftsafe.cli.doctor.facts import Unknown, why_unavailable
-    from raftsafe.cli.doctor.findings import examine, relevant, report
-    from raftsafe.cli.doctor.gathering.gather import gather_from
-    from raftsafe.cli.doctor.moves import checks
-    from raftsafe.cli.doctor.moves.gathering import gather
-
     facts = gather_from(target, timeout, namespace)
     live = gather.for_cluster(target, namespace, facts, timeout)
     outages = [*facts.outages, *(why_unavailable([live]) if isinstance(live, Unknown) else live.scene.outages)]
@@ -126,6 +120,4 @@ def _check_installation(target: Target, namespace: str, timeout: float) -> _Resu
 
 
 def _worst_first(findings: Sequence[Finding]) -> list[Finding]:
-    from raftsafe.cli.doctor.findings import WORST_FIRST
-
     return sorted(findings, key=lambda finding: WORST_FIRST.index(finding.level))

@@ -12,6 +12,7 @@ from raftsafe.client.errors import REFUSED, ClientError
 from raftsafe.model import shell
 from raftsafe.model.api import queries, requests, routes
 from raftsafe.terminal import output
+lazy from raftsafe.client import verdicts
 
 workloads_argument = click.argument(
     "workloads", type=arguments.WORKLOAD, nargs=-1, required=True, metavar="NAMESPACE/SERVICEACCOUNT..."
@@ -145,8 +146,6 @@ def explain(workload: str, name: str | None, namespace: str | None, local: bool,
         raise click.UsageError("--namespace cannot be combined with SECRET")
     query = queries.ExplainQuery(secret=name, namespace=namespace or "", consistency=options.consistency(local))
     with options.client(timeout) as client:
-        from raftsafe.client import verdicts
-
         answer = verdicts.ask(client, workload, query)
         if not as_json:
             cluster_notes.note_not_requested(client, workload, answer.data.verdicts)

@@ -18,6 +18,10 @@ from raftsafe.install import released
 from raftsafe.install.installation import NAMESPACE, REPLACE_AFTER, TAG_BEFORE_STRICT_REVEAL
 from raftsafe.model import shell
 from raftsafe.terminal import output
+lazy from raftsafe.cli.input import kms_file
+lazy from raftsafe.install import manifests, rights
+lazy from raftsafe.install.chart.write import write
+lazy from raftsafe.install.manifests import ManifestError
 
 if TYPE_CHECKING:
     from raftsafe.install.manifests import Options
@@ -244,9 +248,6 @@ def install(
     \b
     For a store in another namespace, pass --namespace to every `safe install`, and that name to `kubectl -n`.
     """
-    from raftsafe.cli.input import kms_file
-    from raftsafe.install import manifests
-
     store_namespace = global_options.store_namespace(namespace)
     global_options.warn_context_not_applied()
     try:
@@ -298,9 +299,6 @@ def _write_chart(folder: str, options: Options, release_namespace: str) -> None:
     A chart takes its namespace from the Helm release, so `options` must have the default namespace. `release_namespace`
     appears only in the printed command.
     """
-    from raftsafe.install.chart.write import write
-    from raftsafe.install.manifests import ManifestError
-
     if folder in ("", "-") or options.namespace != NAMESPACE:
         raise usage(
             "--chart needs a directory, and no --namespace: `helm install` sets the namespace", "omit --namespace"
@@ -332,6 +330,5 @@ def format_review(documents: list[MutableDocument]) -> str:
         for document in documents
     ]
     listing = output.table(("KIND", "NAMESPACE", "NAME", "WHAT FOR"), rows)
-    from raftsafe.install import rights
 
     return f"{listing}\n\n{output.table(rights.HEAD, rights.table(documents))}"

@@ -31,6 +31,7 @@ from raftsafe.model.api.answers_changes import Written
 from raftsafe.model.attributes import Attributes
 from raftsafe.sidecar.wire import names
 from raftsafe.terminal import output
+lazy from raftsafe.cli.advice import canary_notes  # slow to import, and only a canary needs it
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -111,8 +112,6 @@ def _note_canary(client: Client, report: Report, write: Write, answer: Written, 
     elif answer.untried or answer.version == 1 or _was_revived_untried(client, write):
         answers.note_canary_skipped(name)
     else:
-        from raftsafe.cli.advice import canary_notes  # slow to import, and only a canary needs it
-
         consumers = write_warnings.consumers_after(report.listings.get(name), write.request, write.grants)
         canary_notes.note_put(client, name, with_plan=with_plan, consumers=consumers, version=answer.version)
 

@@ -17,6 +17,8 @@ from raftsafe.client.errors import ClientError, usage
 from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.terminal import hints, output
+lazy from raftsafe.cli.input import kubernetes  # slow to import
+lazy from raftsafe.cli.usage import unused as unused_secrets  # slow to import
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -138,8 +140,6 @@ def _reveal(
         output.say_json(to_json(answer.data) | {"encoding": "base64"})
         return
     if printing.output_format() == "secret":
-        from raftsafe.cli.input import kubernetes  # slow to import
-
         output.say_json(kubernetes.manifest(name, fields))
         return
     if len(fields) != 1:
@@ -206,8 +206,6 @@ def list_(
 
 
 def _print_unused(client: Client, secrets: Sequence[Secret], limit: int | None, as_json: bool) -> None:
-    from raftsafe.cli.usage import unused as unused_secrets  # slow to import
-
     survey = unused_secrets.survey(client, secrets)
     unknown = [{"name": name, "why": why} for name, why in survey.unknown.items()]
     if_empty = "no secret is known to be unused"

@@ -20,6 +20,7 @@ from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers_cluster import Survivor
 from raftsafe.terminal import output
 from raftsafe.version import DOCS
+lazy from raftsafe.client import merge
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -107,8 +108,6 @@ def _describe_appliers(best: Survivor) -> str:
 
 def _query_nodes(client: Client) -> list[Survivor]:
     """Ask every node what data it has, and return the reports of those that respond."""
-    from raftsafe.client import merge
-
     answers, _ = merge.split(client.get_each(routes.SURVIVOR))
     return [answer.data for answer in answers]
 

@@ -30,6 +30,7 @@ from raftsafe.model.basic import MAX_INT
 from raftsafe.model.levels import Level
 from raftsafe.terminal import output
 from raftsafe.version import DOCS
+lazy from raftsafe.cli import recovery
 
 if TYPE_CHECKING:
     from raftsafe.cli.backup_file import Backup
@@ -84,8 +85,6 @@ def restore(
     The whole backup is verified before anything is changed. To finish an interrupted restore, run it again. Exit code
     1, also for a dry run: the named secrets were skipped, and all others are restored.
     """
-    from raftsafe.cli import recovery
-
     backup = click.get_current_context().with_resource(backup_file.open_backup(file))
     only = ",".join([*secrets, *(f"{namespace}/*" for namespace in spaces)])
     with options.client(timeout) as client:

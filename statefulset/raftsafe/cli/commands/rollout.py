@@ -34,9 +34,17 @@ from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Canary
 from raftsafe.sidecar.wire import reasons
 from raftsafe.terminal import output, signals
+lazy from raftsafe.cli.rollouts import check as canary_check
+lazy from raftsafe.cli.rollouts import check_command, check_pods, check_results, declared, rotation
+lazy from raftsafe.cli.rollouts.canary_story import CanaryStory
+lazy from raftsafe.cli.rollouts.undo import without_failed_pod
+lazy from raftsafe.client.merge import few_pods
+lazy from raftsafe.client.rollouts import evidence, gather_crashes, rollouts
+lazy from raftsafe.client.rollouts.obstacles import Obstacles
+lazy from raftsafe.client.rollouts.pending_restarts import PendingRestarts
+lazy from raftsafe.client.rollouts.rollouts import absent_hint
 
 if TYPE_CHECKING:
-    from raftsafe.cli.rollouts.canary_story import CanaryStory
     from raftsafe.client.connection import Connection
     from raftsafe.client.http import Client
     from raftsafe.client.merge import Rollout
@@ -73,10 +81,6 @@ def watch(
     With `follows_canary`, the deadline moves while a canary or a restart makes progress. A `story` words the
     progress of a canary, and `until` is one more reason to return. The undo of the `reverted` canary is ignored.
     """
-    from raftsafe.client.rollouts import evidence, rollouts
-    from raftsafe.client.rollouts.obstacles import Obstacles
-    from raftsafe.client.rollouts.pending_restarts import PendingRestarts
-
     last_printed = ""
     patience = Patience(deadline)
     undo_due = math.inf
@@ -122,8 +126,6 @@ def _watch_to_the_end(
     client: Client, name: str, deadline: float, follows_canary: bool, story: CanaryStory, reverted: Canary | None
 ) -> Rollout:
     """Like `watch`, but go on until a requested rotation has made its value current. Raises ClientError."""
-    from raftsafe.cli.rollouts import rotation
-
     delivered_version = 0
     last_printed = ""
     while True:
@@ -183,9 +185,6 @@ def _waits_for_pending_pod(progress: Rollout, canary: Canary) -> bool:
 
 
 def _note_what_is_unknown(progress: Rollout, connection: Connection) -> None:
-    from raftsafe.client.merge import few_pods
-    from raftsafe.client.rollouts.rollouts import absent_hint
-
     if older := [f"{pod.namespace}/{pod.pod}" for pod in progress.init_pods if (pod.version or 0) < progress.version]:
         output.note(f"pods in mode init that may still run with an older version: {few_pods(older, MAX_NAMES_SHOWN)}")
     if not progress.pods and not progress.unused:
@@ -258,11 +257,6 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
          it waits for its applier or for a restart, its canary is paused,
          the pods could not all be listed, or your credential has expired.
     """
-    from raftsafe.cli.rollouts import declared
-    from raftsafe.cli.rollouts.canary_story import CanaryStory
-    from raftsafe.cli.rollouts.undo import without_failed_pod
-    from raftsafe.client.rollouts import gather_crashes
-
     story = CanaryStory()
     with _without_verdict_on_credentials(), options.client(_REQUEST_SECONDS) as client:
         follows_canary = wait and ctx.get_parameter_source("timeout") is ParameterSource.DEFAULT
@@ -378,9 +372,6 @@ def resume(
          was interrupted or timed out, or your credential has expired. The
          canary stays paused.
     """
-    from raftsafe.cli.rollouts import check as canary_check
-    from raftsafe.cli.rollouts import check_command, check_pods, check_results, declared
-
     _require_usable_workloads(workloads, check)
     if check is None:
         with options.client(timeout) as client:

@@ -11,6 +11,7 @@ from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import Written
 from raftsafe.terminal import output
+lazy from raftsafe.cli.advice import canary_notes  # slow to import, and only a canary needs it
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -97,8 +98,6 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
             rotation_warnings.warn_of_logins(client, name)
         cluster_notes.warn_of_secret_users(client, [name], has_applier=bool(secret and secret.applier))
         if secret is not None and secret.tries_rotations and not now:
-            from raftsafe.cli.advice import canary_notes  # slow to import, and only a canary needs it
-
             canary_notes.note_put(client, name, with_plan=False, consumers=consumers)
 
 

@@ -16,6 +16,7 @@ from raftsafe.client.errors import usage
 from raftsafe.model.api import routes
 from raftsafe.model.attributes import Attributes
 from raftsafe.terminal import output
+lazy from raftsafe.install import manifests
 
 DELETION_POLICIES = ("Delete", "Retain")
 MAX_ANNOTATIONS_BYTES = 256 << 10
@@ -150,8 +151,6 @@ def seal_(
     different output. With --rotate-every or --overlap, the fields of --generate are declared instead of sealed, and the
     store generates them. --show-generated prints to standard error, so that no value ends up in the manifest.
     """
-    from raftsafe.install import manifests
-
     if pause and not canary:
         raise usage("only a canary can be paused", "add --canary")
     if applier:

@@ -21,6 +21,9 @@ from raftsafe.model.api import routes
 from raftsafe.model.api.answers import Sidecar
 from raftsafe.sidecar.wire import reasons
 from raftsafe.terminal import output
+lazy from raftsafe.client import merge
+lazy from raftsafe.client.rollouts import gather_census
+lazy from raftsafe.client.rollouts.census import Census
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -31,8 +34,6 @@ def _describe_state(receipt: Sidecar, not_ready_node: str) -> str:
 
     `not_ready_node` is the pod's Kubernetes node if that is NotReady, and otherwise "".
     """
-    from raftsafe.client import merge
-
     if not receipt.connected and receipt.error == reasons.NODE_BEHIND:
         return f"refused {output.when(receipt.since_ms)}: it has newer data than this store; recreate the pod"
     if not_ready_node:
@@ -63,8 +64,6 @@ def _describe_missing(receipt: Sidecar) -> list[str]:
     """List the secrets that a sidecar requests and lacks, grouped by reason. Nodes older than 0.3.0 report no
     reason.
     """
-    from raftsafe.client import merge
-
     by_reason: dict[str, list[str]] = {}
     for name in merge.missing_secrets(receipt):
         if name not in receipt.former:
@@ -126,10 +125,6 @@ def sidecars(secret: str | None, as_json: bool, timeout: float) -> None:
     not queried or did not respond. Deleted pods are left out if your kubeconfig may list their namespace's pods.
     """
     with options.client(timeout) as client:
-        from raftsafe.client import merge
-        from raftsafe.client.rollouts import gather_census
-        from raftsafe.client.rollouts.census import Census
-
         replies, failures = merge.split(client.get_each(routes.SIDECARS))
         receipts = merge.sidecars([receipt for answer in replies for receipt in answer.data])
         # With --secret, keep the pods that have it in their files, or whose application started with it.

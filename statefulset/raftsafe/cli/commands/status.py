@@ -20,6 +20,8 @@ from raftsafe.client.retries import Failure
 from raftsafe.model.api import routes
 from raftsafe.model.api.answers_cluster import Status
 from raftsafe.terminal import output
+lazy from raftsafe.client import merge
+lazy from raftsafe.client.rollouts.gather_census import PodLookup
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Answer, Client
@@ -67,8 +69,6 @@ def _query_nodes(client: Client) -> tuple[dict[str, Answer[Status]], list[Failur
     """Return each node's response by name, the failures, and where the silent members run. Raises ClientError if none
     responds.
     """
-    from raftsafe.client import merge
-
     replies, failures = merge.split(client.get_each(routes.STATUS))
     nodes = {answer.data.node: answer for answer in replies}
     silent_states = silent_members(_statuses(nodes))
@@ -82,8 +82,6 @@ def _statuses(replies: Mapping[str, Answer[Status]]) -> dict[str, Status]:
 
 def _find_placements(client: Client, members: Container[str]) -> Placements:
     """Look up the Kubernetes nodes of these members. The result is empty without a kubeconfig."""
-    from raftsafe.client.rollouts.gather_census import PodLookup
-
     if (cluster := PodLookup.for_connection(client.connection)) is None:
         return {}
     pods = [pod for pod in cluster.own() if pod.name in members and pod.machine]
@@ -117,8 +115,6 @@ def _print_status(
     nodes = _statuses(replies)
     quorum = any(node.quorum for node in nodes.values())
     if as_json:
-        from raftsafe.client import merge
-
         leader = next((node.leader for node in nodes.values() if node.quorum and node.leader), None)
         data = {
             "quorum": quorum,

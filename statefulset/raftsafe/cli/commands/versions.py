@@ -23,6 +23,12 @@ from raftsafe.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX
 from raftsafe.model.errors import Rejected
 from raftsafe.model.field_changes import Reading
 from raftsafe.terminal import output
+lazy from raftsafe.client import merge
+lazy from raftsafe.client.advice import unread_fields
+lazy from raftsafe.client.merge import few_pods
+lazy from raftsafe.client.rollouts import evidence, kept_values, rollouts
+lazy from raftsafe.client.rollouts.gather_census import PodLookup
+lazy from raftsafe.client.rollouts.version_usage import usage_of
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -121,11 +127,6 @@ def _find_usage(client: Client, secret_history: History, as_json: bool) -> Versi
     The sidecars' reports show whether applications were notified. If the user may not list them, the result marks that
     as unknown.
     """
-    from raftsafe.client import merge
-    from raftsafe.client.advice import unread_fields
-    from raftsafe.client.rollouts import evidence, kept_values, rollouts
-    from raftsafe.client.rollouts.version_usage import usage_of
-
     name = secret_history.name
     receipts = None
     rollout = rollouts.account(client, rollouts.ask(client, name), thorough=True)
@@ -167,8 +168,6 @@ def _compared(client: Client, secret_history: History) -> History:
 
 def _not_ready_nodes(client: Client) -> list[str]:
     """Return the NotReady Kubernetes nodes that have a pod of the store."""
-    from raftsafe.client.rollouts.gather_census import PodLookup
-
     cluster = PodLookup.for_connection(client.connection)
     # `own` lists the pods in the store's namespace. A pod is `abandoned` if its status shows that its node is NotReady.
     return sorted({pod.machine for pod in (cluster.own() if cluster else ()) if pod.abandoned})
@@ -188,8 +187,6 @@ def _describe_pods(usage: VersionUsage, version: int) -> str:
 
 def _name_pods(pods: Sequence[str]) -> str:
     """Name as many pods as fit in the column, but at least one, and count the rest."""
-    from raftsafe.client.merge import few_pods
-
     for count in range(MAX_NAMES_SHOWN, 1, -1):
         text = few_pods(pods, count)
         if len(text) <= _POD_NAMES_WIDTH:

@@ -8,6 +8,7 @@ from raftsafe.client import discovery
 from raftsafe.client.connection import ClusterOptions, Connection
 from raftsafe.client.errors import USAGE, ClientError
 from raftsafe.terminal import output
+lazy from raftsafe.client.tunnel import open_kubeconfig
 
 if TYPE_CHECKING:
     from raftsafe.kube.kubeconfig import KubeconfigUser
@@ -48,7 +49,6 @@ def find_target(env: Mapping[str, str], uid: int, cluster: ClusterOptions) -> Ta
     except ClientError as error:
         if error.exit_code == USAGE:
             raise
-        from raftsafe.client.tunnel import open_kubeconfig
 
         return Target(cluster, error, open_kubeconfig(discovery.kubeconfig(env), cluster))
     if store.notice:

@@ -25,6 +25,7 @@ from raftsafe.model.api.answers_changes import Written
 from raftsafe.model.errors import Rejected
 from raftsafe.sidecar.wire import names
 from raftsafe.terminal import output, reader
+lazy from raftsafe.cli.input import env_file, json_file, prompt
 
 source_options = options.combine(
     click.option(
@@ -248,14 +249,10 @@ ParsedFields = tuple[list[tuple[str, bytes]], list[str]]
 
 
 def _from_env(path: Path) -> ParsedFields:
-    from raftsafe.cli.input import env_file
-
     return env_file.parse(files.read(path, "the .env file", files.MAX_FIELDS_FILE_BYTES))
 
 
 def _from_json(path: Path) -> ParsedFields:
-    from raftsafe.cli.input import json_file
-
     return json_file.parse(files.read(path, "the JSON", files.MAX_FIELDS_FILE_BYTES))
 
 
@@ -285,7 +282,6 @@ def _refuse_empty(field: str) -> None:
 
 def _prompt_for_value(field: str, *, allow_empty: bool) -> str:
     """Prompt twice for a field's value, without showing it."""
-    from raftsafe.cli.input import prompt
 
     def check(text: str) -> None:
         if not text and not allow_empty:

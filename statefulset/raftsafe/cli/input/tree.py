@@ -13,6 +13,8 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
+lazy import yaml
+
 from raftsafe.model import blank
 from raftsafe.sidecar.settings import saved_text
 from raftsafe.terminal import output, structure, yaml_diagnosis
@@ -132,8 +134,6 @@ def _literals_as_text(value: Any) -> Any:
 
 def _parse_yaml(text: str) -> tuple[list[dict[str, Any]], list[str]]:
     """Parse the text as YAML, and return its non-empty documents and notes. Raises TreeError."""
-    import yaml
-
     problem: TreeError
     try:
         builder = _DocumentBuilder(text)
@@ -215,8 +215,6 @@ class _DocumentBuilder:
     """Builds documents from the YAML events of one text, and collects notes about likely mistakes."""
 
     def __init__(self, text: str) -> None:
-        import yaml
-
         self._yaml = yaml
         """The PyYAML module, which is imported only when it is needed."""
         self._text = text

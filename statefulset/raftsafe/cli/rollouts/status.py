@@ -12,6 +12,7 @@ from raftsafe.client.merge import few_pods, key
 from raftsafe.model.api.answers import Standing
 from raftsafe.model.api.answers_consumers import Consumers
 from raftsafe.terminal import output
+lazy from raftsafe.client.rollouts import present_value
 
 if TYPE_CHECKING:
     from raftsafe.cli.rollouts.canary_story import CanaryStory
@@ -83,8 +84,6 @@ def _print_untried(progress: Rollout) -> None:
 
 
 def note_what_is_awaited(progress: Rollout) -> None:
-    from raftsafe.client.rollouts import present_value
-
     if any(workload.reason == "cut_off" for workload in progress.waiting):
         output.note(
             "the canary has no time limit while a running pod is not connected; reconnect or delete the pod, or end "

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable
 from typing import Final
+lazy import difflib  # slow to import, and only a new name needs it
 
 _MIN_SIMILARITY: Final = 0.8
 
@@ -12,8 +13,6 @@ def near_miss(typed: str, known: Iterable[str]) -> str:
 
     Case and punctuation are ignored. Names with other digits, such as KEY_1 and KEY_2, are meant to differ.
     """
-    import difflib  # slow to import, and only a new name needs it
-
     similar = {_letters(name): name for name in sorted(known) if name != typed and _digits(name) == _digits(typed)}
     matches = difflib.get_close_matches(_letters(typed), similar, n=1, cutoff=_MIN_SIMILARITY)
     return similar[matches[0]] if matches else ""

@@ -10,6 +10,7 @@ from raftsafe.kube import ownership
 from raftsafe.kube.api import NAMES_ONLY, Api
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.documents import MutableDocument
+lazy from raftsafe.install import manifests  # a YAML parser costs memory, and most installations never need it
 
 log = logging.getLogger("safe-control")
 
@@ -31,8 +32,6 @@ def _restored(packaged: MutableDocument, statefulset: MutableDocument) -> Mutabl
 
 def _packaged(namespace: str) -> Mapping[str, MutableDocument]:
     """Return the Services of this release's manifests, by name."""
-    from raftsafe.install import manifests  # a YAML parser costs memory, and most installations never need it
-
     documents = manifests.install(manifests.load(), manifests.Options(namespace=namespace))
     return {document["metadata"]["name"]: document for document in documents if document["kind"] == "Service"}
 

@@ -41,6 +41,7 @@ from raftsafe.kube.api import NAMES_ONLY, Api
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.documents import MutableDocument
+lazy from raftsafe.install import manifests  # a YAML parser costs memory, and most installations never need it
 
 log = logging.getLogger("safe-control")
 
@@ -125,8 +126,6 @@ def runtime_fields(configuration: Mapping[str, Any]) -> MutableDocument:
 @functools.cache
 def _packaged(name: str, kind: str) -> MutableDocument:
     """Return the configuration from this release's manifests."""
-    from raftsafe.install import manifests  # a YAML parser costs memory, and most installations never need it
-
     return manifests.webhook(name, kind)
 
 

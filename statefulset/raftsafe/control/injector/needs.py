@@ -14,6 +14,7 @@ from raftsafe.control.injector import pods
 from raftsafe.control.injector.annotations import PREFIX, REFERENCED, Options, PodDenied, qualified_name
 from raftsafe.sidecar.settings.render_rules import RenderRule
 from raftsafe.sidecar.wire import names
+lazy from raftsafe.control.injector import templates
 
 MAX_PARSED_CHARS: Final = 32 << 10
 """How much template text is parsed for one pod. Parsing blocks all other requests to the webhook."""
@@ -87,10 +88,6 @@ def _template_secrets(rule: RenderRule, namespace: str) -> tuple[list[str], list
     """Return the full names of the secrets that the template requires, and of all that it references. Raises PodDenied
     if it can never be rendered.
     """
-    from raftsafe.control.injector import (
-        templates,  # Jinja2 takes 4 MiB, and `safe` imports this module without having it
-    )
-
     prefix = f"annotation {PREFIX}render: {rule.path}: the template can never be rendered"
     try:
         required, referenced = (

@@ -15,6 +15,7 @@ from raftsafe.kube.pod_summary import of_event
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.documents import Document
 from raftsafe.model.kube.pod import decode
+lazy from raftsafe.kube.api import NAMES_ONLY
 
 if TYPE_CHECKING:
     from raftsafe.kube.api import Api
@@ -49,8 +50,6 @@ def _or_unknown(description: str, query: Callable[[], object]) -> object:
 
 
 def _namespaces(api: Api) -> dict[str, int]:
-    from raftsafe.kube.api import NAMES_ONLY
-
     listed = (item["metadata"] for item in api.items(kube_paths.NAMESPACES.everywhere(), accept=NAMES_ONLY))
     return {metadata["name"]: pod_status.ms(metadata.get("creationTimestamp")) for metadata in listed}
 

@@ -45,6 +45,7 @@ from raftsafe.model.api.answers import Secret, Sidecar
 from raftsafe.model.api.answers_cluster import Status
 from raftsafe.model.kube import kube_paths
 from raftsafe.version import VERSION
+lazy from raftsafe.kube.api import NAMES_ONLY
 
 if TYPE_CHECKING:
     from raftsafe.kube.api import Api
@@ -305,8 +306,6 @@ def _read_installation(
 
     Raises UnavailableError.
     """
-    from raftsafe.kube.api import NAMES_ONLY
-
     api = user.api
     namespace = cluster.namespace
     budget = Budget()

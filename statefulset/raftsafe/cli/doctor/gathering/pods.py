@@ -29,6 +29,7 @@ from raftsafe.kube.pod_status import FAILED_MOUNT
 from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers import Sidecar, Verdict
 from raftsafe.model.kube import kube_paths
+lazy from raftsafe.kube.api import NAMES_ONLY
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -179,8 +180,6 @@ def _failed_mount(api: Api, metadata: Any) -> str:
 
 def not_injected(api: Api, namespace: str) -> list[str] | Unknown:
     """List the pods that requested a sidecar and have none, as "namespace/pod"."""
-    from raftsafe.kube.api import NAMES_ONLY
-
     pods = (pod["metadata"] for pod in api.items(kube_paths.PODS.everywhere(), accept=NAMES_ONLY))
     try:
         return sorted(f"{pod.namespace}/{pod.pod}" for pod in trouble.not_injected(pods, namespace))

@@ -36,6 +36,7 @@ from raftsafe.kube.secret_writers import writer_of
 from raftsafe.model.api import queries
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.kube import kube_paths
+lazy from raftsafe.kube.api import NAMES_ONLY
 
 if TYPE_CHECKING:
     from raftsafe.kube.api import Api
@@ -173,8 +174,6 @@ class _Cluster:
         """
 
         def request(api: Api, path: str) -> Iterator[tuple[str, LiveSecret]]:
-            from raftsafe.kube.api import NAMES_ONLY
-
             for row in api.rows(path, fieldSelector="type!=helm.sh/release.v1"):
                 name = f"{namespace}/{row['Name']}"
                 selector = kube_paths.by_name(row["Name"])
