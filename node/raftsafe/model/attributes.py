@@ -1,7 +1,7 @@
 """Declares a secret's *attributes*: its properties other than fields and grants, such as its validity window and
 rotation settings. Requests, responses, commands and records all carry the same type.
 
-To add an attribute, add a field to `Attributes`, marked `since(LEVEL)` with a new storage level, and its rules to
+To add an attribute, add a field to `Attributes`, marked `since_level(LEVEL)` with a new storage level, and its rules to
 `merge`. The API, the log, snapshots, backups, restore and undo then include it.
 """
 
@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
-from raftsafe.model.basic import END, Duration, FieldName, Millis, Workload, milliseconds, since
+from raftsafe.model.basic import END, Duration, FieldName, Millis, Workload, milliseconds, since_level
 from raftsafe.model.errors import Rejected
 from raftsafe.model.levels import Level
 
@@ -53,12 +53,12 @@ class Attributes(Struct, frozen=True, kw_only=True):
 
     not_before_ms: Millis | UnsetType | None = UNSET
     expires_ms: Millis | UnsetType | None = UNSET
-    generate: Annotated[Patterns | UnsetType | None, since(Level.SECRET_ROTATION)] = UNSET
-    rotate_every: Annotated[_RotateEvery | UnsetType | None, since(Level.SECRET_ROTATION)] = UNSET
-    overlap: Annotated[_Overlap | UnsetType | None, since(Level.SECRET_ROTATION)] = UNSET
-    rotate_canary: Annotated[_RotateCanary | UnsetType | None, since(Level.SECRET_ROTATION)] = UNSET
-    applier: Annotated[_Applier | UnsetType | None, since(Level.APPLICATIONS)] = UNSET
-    always_canary: Annotated[_AlwaysCanary | UnsetType | None, since(Level.ALWAYS_CANARY)] = UNSET
+    generate: Annotated[Patterns | UnsetType | None, since_level(Level.SECRET_ROTATION)] = UNSET
+    rotate_every: Annotated[_RotateEvery | UnsetType | None, since_level(Level.SECRET_ROTATION)] = UNSET
+    overlap: Annotated[_Overlap | UnsetType | None, since_level(Level.SECRET_ROTATION)] = UNSET
+    rotate_canary: Annotated[_RotateCanary | UnsetType | None, since_level(Level.SECRET_ROTATION)] = UNSET
+    applier: Annotated[_Applier | UnsetType | None, since_level(Level.APPLICATIONS)] = UNSET
+    always_canary: Annotated[_AlwaysCanary | UnsetType | None, since_level(Level.ALWAYS_CANARY)] = UNSET
 
     def given(self) -> dict[str, Any]:
         """Return the attributes that are not UNSET, by name, without the fields of a subclass."""

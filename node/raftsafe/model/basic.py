@@ -80,7 +80,7 @@ def limits_of(name: str) -> Meta:
     return Meta(extra_json_schema={"x-limits": name})
 
 
-def since(level: int) -> Meta:
+def since_level(level: int) -> Meta:
     """Mark a stored field with the storage level that introduced it (a `Level`)."""
     return Meta(extra={"level": level})
 

@@ -12,7 +12,7 @@ from msgspec import Meta
 from msgspec.structs import replace
 
 from raftsafe.model.attributes import Attributes
-from raftsafe.model.basic import Count, Millis, Name, Positive, since
+from raftsafe.model.basic import Count, Millis, Name, Positive, since_level
 from raftsafe.model.kube.workload import MAX_WORKLOAD_CHARACTERS
 from raftsafe.model.levels import Level
 from raftsafe.node.store.columns import Stored
@@ -148,24 +148,26 @@ class Canary(Stored, frozen=True):
     """All pods have returned to the settled content. Users see this until the value changes again."""
     why: str = ""
     """The reason for the undo."""
-    rotation: Annotated[Rotation | None, since(Level.SECRET_ROTATION)] = None
+    rotation: Annotated[Rotation | None, since_level(Level.SECRET_ROTATION)] = None
     """The rotation of the settled version."""
-    contents: Annotated[Contents, since(Level.CHANGE_RULES)] = ""
-    seed: Annotated[Count, since(Level.CHANGE_RULES)] = 0
+    contents: Annotated[Contents, since_level(Level.CHANGE_RULES)] = ""
+    seed: Annotated[Count, since_level(Level.CHANGE_RULES)] = 0
     """The first `before` of this canary, if that was replaced since. It keeps the pods' numbers stable."""
-    accounts: Annotated[tuple[tuple[Name, Count], ...], Meta(max_length=MAX_ACCOUNTS), since(Level.APPLICATIONS)] = ()
+    accounts: Annotated[
+        tuple[tuple[Name, Count], ...], Meta(max_length=MAX_ACCOUNTS), since_level(Level.APPLICATIONS)
+    ] = ()
     """The service accounts (namespace/name) admitted to try `version` at startup, each with the log index of that."""
-    tried: Annotated[bool, since(Level.EVIDENCE)] = False
+    tried: Annotated[bool, since_level(Level.EVIDENCE)] = False
     """A pod has tried `version`, and stayed healthy until the end of its wave or stage."""
-    restart_stage: Annotated[RestartStage, since(Level.EVIDENCE)] = ""
-    first_pods: Annotated[FirstPods, since(Level.FIRST_PODS)] = ()
-    last: Annotated[LastWorkloads, since(Level.FIRST_PODS)] = ()
+    restart_stage: Annotated[RestartStage, since_level(Level.EVIDENCE)] = ""
+    first_pods: Annotated[FirstPods, since_level(Level.FIRST_PODS)] = ()
+    last: Annotated[LastWorkloads, since_level(Level.FIRST_PODS)] = ()
     """The workloads that are not restarted yet, although `restart_stage` is "all"."""
-    pause: Annotated[Pause, since(Level.PAUSES)] = ""
-    unchecked: Annotated[Unchecked, since(Level.AUTHORS)] = ()
+    pause: Annotated[Pause, since_level(Level.PAUSES)] = ""
+    unchecked: Annotated[Unchecked, since_level(Level.AUTHORS)] = ()
     """The workloads that were left out by the check which resumed it. They join `Record.skipped` only at the end,
     because a running canary does not wait for a skipped workload."""
-    has_hold: Annotated[bool, since(Level.AUTHORS)] = False
+    has_hold: Annotated[bool, since_level(Level.AUTHORS)] = False
     """The canary has begun with a held pod. Once it has a wave, also if some workload holds only other fields."""
 
     @property

@@ -1,7 +1,7 @@
 """Derives the flat form in which commands and records are stored from their fields.
 
 A stored Struct is a list of columns: its fields in order, with `attributes` replaced by one column for each attribute.
-A column that is marked `since(LEVEL)` is written only by a store that has reached that level.
+A column that is marked `since_level(LEVEL)` is written only by a store that has reached that level.
 
 NAMES lists all attributes of a secret, and RECIPE those about rotation. NONE stands for a secret without attributes,
 and for the change that clears all of them. WINDOW_KEPT is the change that clears only the rotation settings.
@@ -72,7 +72,7 @@ def columns(kind: type[Struct]) -> tuple[Column, ...]:
                 get = operator.attrgetter(f"{field.name}.{column.name}")
                 result.append(column._replace(get=get, default=getattr(field.default, column.name, UNSET)))
         elif field.name not in _DERIVED:
-            # `since(LEVEL)` stores the level in the metadata of the field's annotation.
+            # `since_level(LEVEL)` stores the level in the metadata of the field's annotation.
             levels = [meta.extra["level"] for meta in getattr(field.type, "__metadata__", ()) if meta.extra]
             result.append(
                 Column(field.name, operator.attrgetter(field.name), field.default, max(levels, default=Level.FIRST))

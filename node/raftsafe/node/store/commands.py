@@ -11,7 +11,19 @@ from msgspec import Meta
 from msgspec.structs import force_setattr, replace
 
 from raftsafe.model.attributes import KEPT, NONE, WINDOW_KEPT, Attributes, merge
-from raftsafe.model.basic import LINE, MAX_BATCH, MAX_GRANTS, MAX_WHY, Count, Grants, Millis, Name, Positive, Why, since
+from raftsafe.model.basic import (
+    LINE,
+    MAX_BATCH,
+    MAX_GRANTS,
+    MAX_WHY,
+    Count,
+    Grants,
+    Millis,
+    Name,
+    Positive,
+    Why,
+    since_level,
+)
 from raftsafe.model.errors import Rejected
 from raftsafe.model.levels import Level
 from raftsafe.model.quota import MAX_LIMITS, Limit, Resource, Scope
@@ -121,40 +133,40 @@ class Put(_Named, frozen=True, kw_only=True, omit_defaults=True, tag="put"):
     if_version: Count | None = None
     """The version that must be current, or None for any. 0 requires that the secret is absent or deleted."""
     attributes: Attributes = NONE
-    canary: Annotated[bool, since(Level.CANARIES)] = False
+    canary: Annotated[bool, since_level(Level.CANARIES)] = False
     """One pod gets the version first, and the others keep the previous version."""
-    restore: Annotated[bool, since(Level.MARKS)] = False
+    restore: Annotated[bool, since_level(Level.MARKS)] = False
     """The version comes from a backup, so the grants and attributes that it replaces are saved."""
-    held_back: Annotated[bool, since(Level.MARKS)] = False
+    held_back: Annotated[bool, since_level(Level.MARKS)] = False
     """The version was on trial in that backup. No pod gets it, and the secret counts as deleted until the next put."""
-    rotation: Annotated[Rotation | None, since(Level.SECRET_ROTATION)] = None
+    rotation: Annotated[Rotation | None, since_level(Level.SECRET_ROTATION)] = None
     """The state of the rotation as of this version, if the secret has generated fields."""
-    purpose: Annotated[Purpose, since(Level.CHANGE_RULES)] = ""
-    restored_ms: Annotated[Millis | None, since(Level.CHANGE_RULES)] = None
+    purpose: Annotated[Purpose, since_level(Level.CHANGE_RULES)] = ""
+    restored_ms: Annotated[Millis | None, since_level(Level.CHANGE_RULES)] = None
     """When pods get the version, if it comes from a backup. `t` is then the time at which it was first written."""
-    removes_applier: Annotated[bool, since(Level.APPLICATIONS)] = False
+    removes_applier: Annotated[bool, since_level(Level.APPLICATIONS)] = False
     """Without this or `restore`, a put whose attributes have no applier keeps the current one."""
-    defect: Annotated[Why, since(Level.APPLICATIONS)] = ""
+    defect: Annotated[Why, since_level(Level.APPLICATIONS)] = ""
     """Why no pod can use the value. With `canary`, the version is stored and undone at once."""
-    if_index: Annotated[Positive | None, since(Level.EVIDENCE)] = None
+    if_index: Annotated[Positive | None, since_level(Level.EVIDENCE)] = None
     """The log index that the secret's last change must have, or None for any."""
-    fallback: Annotated[Fallback | None, since(Level.EVIDENCE)] = None
+    fallback: Annotated[Fallback | None, since_level(Level.EVIDENCE)] = None
     """Used if this put undoes the running canary."""
-    withdraws: Annotated[bool, since(Level.EVIDENCE)] = False
+    withdraws: Annotated[bool, since_level(Level.EVIDENCE)] = False
     """The logins that applications use must not stay accepted."""
-    released: Annotated[bool, since(Level.EVIDENCE)] = False
+    released: Annotated[bool, since_level(Level.EVIDENCE)] = False
     """Applications had this version when its backup was taken, or have all its values, so it does not wait."""
-    without_overlap: Annotated[tuple[str, ...], Meta(max_length=MAX_NAMED_FIELDS), since(Level.EVIDENCE)] = ()
+    without_overlap: Annotated[tuple[str, ...], Meta(max_length=MAX_NAMED_FIELDS), since_level(Level.EVIDENCE)] = ()
     """The first few fields whose value in use is replaced, and has no slot because the store does not generate it."""
-    keeps: Annotated[Count, since(Level.FIRST_PODS)] = 0
+    keeps: Annotated[Count, since_level(Level.FIRST_PODS)] = 0
     """The last version with another value, which leaves the history only after all others; 0 for none."""
-    pause: Annotated[bool, since(Level.PAUSES)] = False
+    pause: Annotated[bool, since_level(Level.PAUSES)] = False
     """The canary stops at its first pods, until a Resume."""
-    author: Annotated[Author, since(Level.AUTHORS)] = ""
+    author: Annotated[Author, since_level(Level.AUTHORS)] = ""
     """The author, if that is not the actor: a SafeSecret, or whoever wrote the version in a backup."""
-    untouched: Annotated[FieldBits, since(Level.AUTHORS)] = 0
+    untouched: Annotated[FieldBits, since_level(Level.AUTHORS)] = 0
     """The fields that a patch has copied from the version `if_version`."""
-    no_canary: Annotated[bool, since(Level.ALWAYS_CANARY)] = False
+    no_canary: Annotated[bool, since_level(Level.ALWAYS_CANARY)] = False
     """The caller wants all pods to get it at once, even if the secret has `always_canary`."""
 
     def __post_init__(self) -> None:
@@ -217,9 +229,9 @@ class Rollback(_Guarded, frozen=True, kw_only=True, tag="rollback"):
 
     to: Positive
     """The number of the older version."""
-    with_grants: Annotated[bool, since(Level.MARKS)] = False
+    with_grants: Annotated[bool, since_level(Level.MARKS)] = False
     """Also bring back the grants and attributes that the version had when a restore replaced it."""
-    keeps: Annotated[Count, since(Level.FIRST_PODS)] = 0
+    keeps: Annotated[Count, since_level(Level.FIRST_PODS)] = 0
     """A version that must stay in the history, or 0. With `to` there, the history shows that this was a rollback."""
 
 
@@ -235,23 +247,23 @@ class Admit(_Named, frozen=True, kw_only=True, tag="admit"):
     """The pod of wave 1, as namespace/name."""
     bound: Annotated[int, Meta(ge=0, le=POD_NUMBERS)] = 0
     """In wave 2, pods with a lower number (canary.pod_number) are admitted."""
-    untried: Annotated[bool, since(Level.MARKS)] = False
+    untried: Annotated[bool, since_level(Level.MARKS)] = False
     """The canary ends although no pod has tried the version."""
-    account: Annotated[str, since(Level.APPLICATIONS)] = ""
+    account: Annotated[str, since_level(Level.APPLICATIONS)] = ""
     """namespace/serviceaccount whose new pods start with the version. The wave stays as it is."""
-    tried: Annotated[bool, since(Level.EVIDENCE)] = False
+    tried: Annotated[bool, since_level(Level.EVIDENCE)] = False
     """A pod has tried the version."""
-    restart_stage: Annotated[RestartStage, since(Level.EVIDENCE)] = ""
+    restart_stage: Annotated[RestartStage, since_level(Level.EVIDENCE)] = ""
     """The stage to enter, or the current one. The wave stays as it is."""
-    skipped: Annotated[Skipped | None, since(Level.EVIDENCE)] = None
+    skipped: Annotated[Skipped | None, since_level(Level.EVIDENCE)] = None
     """Replaces `Record.skipped`, unless it is None."""
-    first_pods: Annotated[FirstPods | None, since(Level.FIRST_PODS)] = None
+    first_pods: Annotated[FirstPods | None, since_level(Level.FIRST_PODS)] = None
     """Replaces `Canary.first_pods`, unless it is None. The wave stays as it is."""
-    last: Annotated[LastWorkloads | None, since(Level.FIRST_PODS)] = None
+    last: Annotated[LastWorkloads | None, since_level(Level.FIRST_PODS)] = None
     """Replaces `Canary.last` in the same way."""
-    pods: Annotated[PausedPods | None, since(Level.AUTHORS)] = None
+    pods: Annotated[PausedPods | None, since_level(Level.AUTHORS)] = None
     """Replaces the pods of wave 1 of a paused canary, unless it is None."""
-    has_hold: Annotated[bool, since(Level.AUTHORS)] = False
+    has_hold: Annotated[bool, since_level(Level.AUTHORS)] = False
     """Sets `Canary.has_hold`, which then stays set."""
 
     @property
@@ -283,7 +295,7 @@ class Resume(_Guarded, frozen=True, kw_only=True, tag="resume"):
     """Lets a paused canary continue."""
 
     since: ClassVar[int] = Level.PAUSES
-    unchecked: Annotated[Unchecked, since(Level.AUTHORS)] = ()
+    unchecked: Annotated[Unchecked, since_level(Level.AUTHORS)] = ()
     """The workloads that the user's check has left out."""
 
 
@@ -293,9 +305,9 @@ class Undo(_Guarded, frozen=True, kw_only=True, tag="undo"):
     since: ClassVar[int] = Level.CANARIES
     why: Why = ""
     """The reason, which is shown to users."""
-    if_index: Annotated[Positive | None, since(Level.EVIDENCE)] = None
+    if_index: Annotated[Positive | None, since_level(Level.EVIDENCE)] = None
     """The log index that the secret's last change must have, or None for any."""
-    fallback: Annotated[Fallback | None, since(Level.EVIDENCE)] = None
+    fallback: Annotated[Fallback | None, since_level(Level.EVIDENCE)] = None
 
 
 class NoteRotation(_Named, frozen=True, kw_only=True, tag="note_rotation"):
@@ -305,7 +317,7 @@ class NoteRotation(_Named, frozen=True, kw_only=True, tag="note_rotation"):
     index: Positive
     """The log index of the secret's last change when this was decided. Any other is a conflict."""
     rotation: Rotation
-    version: Annotated[Count, since(Level.EVIDENCE)] = 0
+    version: Annotated[Count, since_level(Level.EVIDENCE)] = 0
     """The older version that pods keep and whose rotation this is, or 0 for the newest."""
 
 
@@ -379,7 +391,7 @@ class Batch(_Base, frozen=True, kw_only=True, tag="batch"):
     """
     changes: Annotated[tuple[Part, ...], Meta(min_length=1, max_length=4 * MAX_BATCH)]
     """They have the batch's origin, except that a restored put keeps the time at which it was first written."""
-    exempt: Annotated[bool, since(Level.QUOTAS)] = False
+    exempt: Annotated[bool, since_level(Level.QUOTAS)] = False
     """The batch restores one secret from a backup, and the limits of namespaces do not apply."""
 
     def __post_init__(self) -> None:

@@ -4,8 +4,8 @@ During a canary, the newest version is "on trial", and pods outside the canary k
 has an applier, applications keep the "released" version until the applier has confirmed a newer one. A "mark" records
 how a version ended. A "weight" is the number of bytes that count against `Limits.stored_bytes`.
 
-A "recipe" holds the rotation settings of a version. A field that is marked `since(LEVEL)` is stored only from that
-storage level (levels.py).
+A "recipe" holds the rotation settings of a version. A field that is marked `since_level(LEVEL)` is stored only from
+that storage level (levels.py).
 
 docs/internals/delivery.md#the-views-of-a-record relates `settled`, `released`, `for_applier` and the other views.
 """
@@ -16,7 +16,7 @@ from typing import Annotated, Final, Literal
 from msgspec.structs import force_setattr, replace
 
 from raftsafe.model.attributes import Attributes
-from raftsafe.model.basic import Count, Grant, Mark, Millis, Name, Positive, since
+from raftsafe.model.basic import Count, Grant, Mark, Millis, Name, Positive, since_level
 from raftsafe.model.levels import Level
 from raftsafe.node.store.applier import Applying
 from raftsafe.node.store.authors import Author
@@ -109,17 +109,17 @@ class Version(Stored, frozen=True):
     generation: Count
     write_id: WriteId
     sealed: Sealed
-    mark: Annotated[Mark, since(Level.MARKS)] = ""
-    access: Annotated[Access | None, since(Level.MARKS)] = None
+    mark: Annotated[Mark, since_level(Level.MARKS)] = ""
+    access: Annotated[Access | None, since_level(Level.MARKS)] = None
     """The grants and attributes that it had when a restore replaced it, so that the restore can be undone."""
-    recipe: Annotated[Recipe | None, since(Level.CHANGE_RULES)] = None
+    recipe: Annotated[Recipe | None, since_level(Level.CHANGE_RULES)] = None
     """None if it is unknown, because the version was replaced below CHANGE_RULES."""
-    continued_in: Annotated[Count, since(Level.CHANGE_RULES)] = 0
+    continued_in: Annotated[Count, since_level(Level.CHANGE_RULES)] = 0
     """The version in which its canary continued, or 0."""
     weight: int = 0
     """Bytes counted against `Limits.stored_bytes`. Always computed, never stored."""
-    author: Annotated[Author, since(Level.AUTHORS)] = ""
-    untouched: Annotated[FieldBits, since(Level.AUTHORS)] = 0
+    author: Annotated[Author, since_level(Level.AUTHORS)] = ""
+    untouched: Annotated[FieldBits, since_level(Level.AUTHORS)] = 0
 
     def __post_init__(self) -> None:
         """Compute `weight`, including the saved access and rotation settings."""
@@ -159,40 +159,40 @@ class Record(Stored, frozen=True):
     deleted: bool
     history: tuple[Version, ...]
     """Older versions, oldest first."""
-    canary: Annotated[Canary | None, since(Level.CANARIES)] = None
+    canary: Annotated[Canary | None, since_level(Level.CANARIES)] = None
     """The canary of the current version, or the last canary if it was undone."""
-    mark: Annotated[Mark, since(Level.MARKS)] = ""
+    mark: Annotated[Mark, since_level(Level.MARKS)] = ""
     """The mark of the current version."""
-    open_grants: Annotated[bool, since(Level.MARKS)] = False
+    open_grants: Annotated[bool, since_level(Level.MARKS)] = False
     """It was created without naming grants, and none were set or revoked since. A restore may add grants."""
-    waves: Annotated[tuple[Count, Count] | None, since(Level.MARKS)] = None
+    waves: Annotated[tuple[Count, Count] | None, since_level(Level.MARKS)] = None
     """The log index of the last progress of a canary, rotation or applier, and of the last other change before it."""
-    rotation: Annotated[Rotation | None, since(Level.SECRET_ROTATION)] = None
+    rotation: Annotated[Rotation | None, since_level(Level.SECRET_ROTATION)] = None
     """None unless it has generated fields."""
-    applying: Annotated[Applying | None, since(Level.APPLICATIONS)] = None
+    applying: Annotated[Applying | None, since_level(Level.APPLICATIONS)] = None
     """None unless the applier has yet to confirm the newest version."""
-    revoked: Annotated[tuple[Grant, ...], since(Level.APPLICATIONS)] = ()
+    revoked: Annotated[tuple[Grant, ...], since_level(Level.APPLICATIONS)] = ()
     """While `open_grants`: the workloads that were revoked although they had no grant here. They lose a file that they
     have kept from a lost store, and a restore does not grant them the secret."""
-    skipped: Annotated[Skipped, since(Level.EVIDENCE)] = ()
+    skipped: Annotated[Skipped, since_level(Level.EVIDENCE)] = ()
     """The workloads that the canary of the current version does not, or did not, wait for."""
-    kept: Annotated[Kept | None, since(Level.EVIDENCE)] = None
+    kept: Annotated[Kept | None, since_level(Level.EVIDENCE)] = None
     """While `awaits_applier`: the released version, if there is one. None if the wait began below EVIDENCE."""
-    kept_trial: Annotated[Kept | None, since(Level.EVIDENCE)] = None
+    kept_trial: Annotated[Kept | None, since_level(Level.EVIDENCE)] = None
     """While `awaits_applier`: the version that was on trial when the wait began. Its canary's pods still have it."""
-    unconfirmed: Annotated[Literal["", "new", "forced", "recovered"], since(Level.EVIDENCE)] = ""
+    unconfirmed: Annotated[Literal["", "new", "forced", "recovered"], since_level(Level.EVIDENCE)] = ""
     """Set while the applier has confirmed nothing since it was "new", since a user "forced" a version past it, or since
     the store was "recovered" from one node."""
     weight: int = 0
     """Bytes counted against `Limits.stored_bytes`, history included. Always computed, never stored."""
-    author: Annotated[Author, since(Level.AUTHORS)] = ""
+    author: Annotated[Author, since_level(Level.AUTHORS)] = ""
     """Who wrote the current version."""
-    untouched: Annotated[FieldBits, since(Level.AUTHORS)] = 0
+    untouched: Annotated[FieldBits, since_level(Level.AUTHORS)] = 0
     """The fields that a patch has copied from the previous version, or a restore into a first version.
 
     It depends on no value.
     """
-    no_canary: Annotated[bool, since(Level.ALWAYS_CANARY)] = False
+    no_canary: Annotated[bool, since_level(Level.ALWAYS_CANARY)] = False
     """The current version is UNTRIED because its writer has skipped the canary that the secret requires."""
 
     def __post_init__(self) -> None:

@@ -28,7 +28,7 @@ from msgspec import Meta
 from msgspec.structs import replace
 
 from raftsafe.model.attributes import Attributes, Patterns
-from raftsafe.model.basic import Count, Duration, Millis, Why, since
+from raftsafe.model.basic import Count, Duration, Millis, Why, since_level
 from raftsafe.model.levels import Level
 from raftsafe.node.store.columns import Stored
 
@@ -83,9 +83,9 @@ class Rotation(Stored, frozen=True, array_like=True):
     waiting: Annotated[tuple[Holdup, ...], Meta(max_length=MAX_HOLDUPS)] = ()
     """The first few of the `waiting_count` causes that delay the step."""
     waiting_count: Count = 0
-    spare_unused_ms: Annotated[Millis, since(Level.EVIDENCE)] = 0
+    spare_unused_ms: Annotated[Millis, since_level(Level.EVIDENCE)] = 0
     """Since when no live pod has used the older login in the spare slot (overlap.py), or 0."""
-    forced: Annotated[bool, since(Level.EVIDENCE)] = False
+    forced: Annotated[bool, since_level(Level.EVIDENCE)] = False
     """A user has stopped waiting for pods, so an older login ends although one of them may use it."""
 
     @property

@@ -160,7 +160,9 @@ def test_command_or_column_unknown_to_the_first_release_declares_its_level() -> 
     for op, kind in KINDS.items():
         newer = {one.name: one for one in columns(kind) if one.level > 1}
         if op in known:
-            assert {one.name for one in columns(kind)} - known[op] == newer.keys(), f"{op}: mark a new field since(N)"
+            assert {one.name for one in columns(kind)} - known[op] == newer.keys(), (
+                f"{op}: mark a new field since_level(N)"
+            )
             assert all(one.default is not NODEFAULT for one in newer.values()), f"{op}: a new field has a default"
         else:
             assert kind.since > 1 or op == "raise_level", f"{op}: a new command has since = N"
