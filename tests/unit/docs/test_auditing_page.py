@@ -39,7 +39,7 @@ def test_every_guarantee_on_the_users_page_is_in_the_full_list():
 def test_page_explains_every_module_that_may_decrypt():
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["importlinter"]["contracts"]
     [allowed] = [contract["allowed_importers"] for contract in contracts if contract.get("id") == "decryption"]
-    explained = re.findall(r"`(node/[\w/]+)\.py`", section("Which modules can decrypt"))
+    explained = re.findall(r"`node/(raftsafe/[\w/]+)\.py`", section("Which modules can decrypt"))
     assert {path.replace("/", ".") for path in explained} == set(allowed)
 
 
@@ -53,7 +53,7 @@ def test_architecture_names_every_source_of_randomness_in_a_store_node():
     paragraphs = (ROOT / "docs/internals/architecture.md").read_text("utf-8").split("\n\n")
     [claim] = [each for each in paragraphs if "randomness enter" in each]
     draws = re.compile(
-        r"\burandom\b|^\s*(import|from) (random|secrets|uuid)\b|PrivateKey\.generate|generate_\w*key\(", re.M
+        r"\burandom\b|^\s*(lazy )?(import|from) (random|secrets|uuid)\b|PrivateKey\.generate|generate_\w*key\(", re.M
     )
     drawing = [
         path.relative_to(ROOT) for path in (ROOT / "node").rglob("*.py") if draws.search(path.read_text("utf-8"))

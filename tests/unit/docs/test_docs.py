@@ -13,7 +13,6 @@ from .manual import (
     LINK,
     PAGES,
     ROOT,
-    SOURCE,
     environments,
     steps_of,
     wrong_links,
@@ -34,6 +33,8 @@ POINTERS = tuple(
 )
 """Pages that moved, but that the messages or manuals of released versions name."""
 
+TOPS = ("node", "sidecar", "statefulset")
+PATH_IN_COMMENT = re.compile(r"(?<![\w./-])\w+/[\w/]+\.py\b")
 TOX = re.compile(r"tox run -e ([\w,-]+)")
 HISTORY = re.compile(
     r"\bG(?:10|[1-9])\b|DESIGN\.md|(?i:\b(?:since then|not any ?more|formerly|previously)\b)"
@@ -83,17 +84,17 @@ def test_version_notes_are_found_but_other_versions_are_not() -> None:
 
 
 def test_comments_name_files_that_exist() -> None:
-    files = [path for top in ("node", "sidecar", "statefulset") for path in (ROOT / top).rglob("*")]
-    texts = {str(path): path.read_text("utf-8") for path in files if path.suffix in (".py", ".yaml")}
-    named = {(path, source) for path, text in texts.items() for source, _ in SOURCE.findall(text)}
+    """A comment gives the end of a path, such as `store/rules.py`."""
+    files = [path for top in (*TOPS, "tests") for path in (ROOT / top).rglob("*") if path.suffix in (".py", ".yaml")]
+    ends = {"/".join(path.parts[start:]) for path in files for start in range(len(path.parts))}
+    sources = [path for path in files if not path.is_relative_to(ROOT / "tests")]
+    named = {(str(path), end) for path in sources for end in PATH_IN_COMMENT.findall(path.read_text("utf-8"))}
     assert named
-    assert [(path, source) for path, source in sorted(named) if not (ROOT / source).is_file()] == []
+    assert [(path, end) for path, end in sorted(named) if end not in ends] == []
 
 
 def test_every_large_folder_has_a_map_of_files_that_exist() -> None:
-    folders = [
-        path.parent for top in ("node", "sidecar", "statefulset") for path in (ROOT / top).glob("*/**/__init__.py")
-    ]
+    folders = [path.parent for top in TOPS for path in (ROOT / top).glob("*/**/__init__.py")]
     large = [folder for folder in folders if len(list(folder.glob("*.py"))) >= 20]
     assert ROOT / "node/raftsafe/node/raft" in large
     for folder in large:

@@ -6,7 +6,9 @@ from pathlib import Path
 import pytest
 
 TESTS = Path(__file__).parents[2]
-IMPORT = re.compile(r"^ *(?:from (?:\.|tests\b)\S* import (?:\([^)]*\)|[^#\n]*)|import tests\.\S+)", re.MULTILINE)
+IMPORT = re.compile(
+    r"^ *(?:lazy )?(?:from (?:\.|tests\b)\S* import (?:\([^)]*\)|[^#\n]*)|import tests\.\S+)", re.MULTILINE
+)
 TEST_MODULE = re.compile(r"\b(?:conftest|test_\w+)\b")
 ALLOWED = {"process/cluster/test_life.py": ["test_life"]}
 """This file tests the end-to-end tests themselves, by running them without a cluster."""

@@ -5,27 +5,27 @@ import base64
 import json
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 from raftsafe.control.injector.admission import review
 from raftsafe.control.injector.patch import InjectorSettings
 from raftsafe.install import manifests
 from raftsafe.node.crypto import certs
 
-ROOT = Path(__file__).parents[3]
+from .source import sources
+
 ISSUING_CALLS = {"issue", "issue_cert", "new_authority", "extended_authority", "not_valid_after"}
 PRIMITIVES = {
-    "node/raftsafe/node/crypto/certs.py:_certificate_builder",
-    "node/raftsafe/node/crypto/certs.py:extended_authority",
+    "node/crypto/certs.py:_certificate_builder",
+    "node/crypto/certs.py:extended_authority",
 }
 """These set the dates for others. The docstring lists what uses them."""
 
 
 def issuers() -> Iterator[str]:
     """Yield each top-level function or class that makes a certificate. `safe dev` is not part of an installation."""
-    for path in (path for top in ("node", "sidecar", "statefulset") for path in (ROOT / top).rglob("*.py")):
-        name, text = path.relative_to(ROOT).as_posix(), path.read_text("utf-8")
-        if name.startswith("statefulset/raftsafe/dev/") or not any(f"{call}(" in text for call in ISSUING_CALLS):
+    for name, path in sources().items():
+        text = path.read_text("utf-8")
+        if name.startswith("dev/") or not any(f"{call}(" in text for call in ISSUING_CALLS):
             continue
         for definition in ast.parse(text).body:
             called = (node.func for node in ast.walk(definition) if isinstance(node, ast.Call))

@@ -7,7 +7,7 @@ from pathlib import Path
 from ...checkout import ROOT
 
 DOCSTRING = re.compile(r'r?"""(.*?)"""', re.DOTALL)
-IMPURE_IMPORT = re.compile(r"^ *(?:import|from) (asyncio|socket|time|random|secrets|uvloop)\b", re.MULTILINE)
+IMPURE_IMPORT = re.compile(r"^ *(?:lazy )?(?:import|from) (asyncio|socket|time|random|secrets|uvloop)\b", re.MULTILINE)
 ALLOWED = {"sidecar/raftsafe/sidecar/wire/codec.py": ["socket"]}
 """It only formats addresses."""
 
@@ -30,9 +30,9 @@ def test_a_pure_module_imports_no_sockets_clock_or_randomness() -> None:
 
 
 def test_such_an_import_is_found_in_a_pure_module_and_in_a_pure_package(tmp_path: Path) -> None:
-    (tmp_path / "node/raftsafe/node/store").mkdir(parents=True)
-    (tmp_path / "node/raftsafe/node/app.py").write_text('"""Acts."""\nimport asyncio\n')
-    (tmp_path / "node/plan.py").write_text('"""Decides. Pure."""\ndef now():\n    from time import time\n')
-    (tmp_path / "node/raftsafe/node/store/__init__.py").write_text('"""Decides.\n\nPure.\n"""\n')
+    (tmp_path / "node/store").mkdir(parents=True)
+    (tmp_path / "node/app.py").write_text('"""Acts."""\nimport asyncio\n')
+    (tmp_path / "node/plan.py").write_text('"""Decides. Pure."""\nlazy from time import time\n')
+    (tmp_path / "node/store/__init__.py").write_text('"""Decides.\n\nPure.\n"""\n')
     (tmp_path / "node/store/map.py").write_text("import random\nimport timeit\n")
     assert impure_imports(tmp_path) == {"node/plan.py": ["time"], "node/store/map.py": ["random"]}
