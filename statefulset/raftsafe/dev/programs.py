@@ -46,7 +46,7 @@ def command(name: str) -> tuple[str, ...]:
     beside = Path(sys.executable).with_name(name)
     if os.access(beside, os.X_OK):
         return (str(beside),)
-    return (sys.executable, "-m", MODULES[name])
+    return (sys.executable, "-P", "-m", MODULES[name])
 
 
 def invocation(called: str) -> str:
@@ -56,7 +56,7 @@ def invocation(called: str) -> str:
     current directory.
     """
     if Path(called).name == "__main__.py":
-        return f"{shlex.quote(sys.executable)} -m {MODULES['safe']}"
+        return f"{shlex.quote(sys.executable)} -P -m {MODULES['safe']}"
     found_on_path = shutil.which("safe")
     with contextlib.suppress(OSError):
         if found_on_path is not None and os.path.samefile(found_on_path, called):

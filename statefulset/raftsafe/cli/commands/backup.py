@@ -329,7 +329,7 @@ def _verify_offline(opened: Backup, key: bytes) -> Contents:
     """Verify a backup without a store, by running `safe-node verify-backup` with its key. Raises ClientError."""
     descriptor = opened.file.fileno()
     os.lseek(descriptor, 0, os.SEEK_SET)  # on macOS, /dev/fd shares the position
-    command = [sys.executable, "-m", "raftsafe.node", "verify-backup", f"/dev/fd/{descriptor}"]
+    command = [sys.executable, "-P", "-m", "raftsafe.node", "verify-backup", f"/dev/fd/{descriptor}"]
     with signals.as_interrupt():  # so that the process ends with this one
         process = subprocess.run(
             command, input=key.hex(), capture_output=True, text=True, check=False, pass_fds=[descriptor]

@@ -133,7 +133,7 @@ def _write(folder: Path, files: Mapping[str, bytes]) -> None:
 
 def run_node(*arguments: str, stdin: str = "") -> str:
     """Run `safe-node` and return its output. Raise FolderError with its error message, which holds no key."""
-    command = [sys.executable, "-m", "raftsafe.node", *arguments]
+    command = [sys.executable, "-P", "-m", "raftsafe.node", *arguments]
     try:
         process = subprocess.run(
             command, input=stdin, capture_output=True, text=True, timeout=NODE_TIMEOUT_SECONDS, check=False

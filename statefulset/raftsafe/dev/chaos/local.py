@@ -115,7 +115,7 @@ class _LocalRun:
         for name, workload in self._cluster.workloads.items():
             secrets = {secret.name: secret.fields for secret in assignments.secrets_of_pod(NAMESPACE, name)}
             pods[name] = {"mount": str(workload.mount), "secrets": secrets}
-        argv = bound([sys.executable, "-m", reader.__name__, json.dumps({"pods": pods})])
+        argv = bound([sys.executable, "-P", "-m", reader.__name__, json.dumps({"pods": pods})])
         with self._log.open("wb") as log:
             return subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, env=programs.clean(os.environ))
 

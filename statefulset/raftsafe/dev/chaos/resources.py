@@ -171,7 +171,7 @@ def _pod(
         "name": CONTAINER,
         "image": store.image,
         "imagePullPolicy": store.pull_policy,
-        "command": ["python3", "-m", module, json.dumps(argument, separators=(",", ":"))],
+        "command": ["python3", "-P", "-m", module, json.dumps(argument, separators=(",", ":"))],
         "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}, "limits": {"memory": "256Mi"}},
         "securityContext": {
             "allowPrivilegeEscalation": False,
