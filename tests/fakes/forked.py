@@ -28,15 +28,15 @@ UNUSED = ("dev", "chaos")
 class Forking:
     """The process that forks. Call `stop` when done. It also exits when this process does.
 
-    It runs the `safe` in `source`, which is this checkout or the files of another commit.
+    `program` runs this file, or its counterpart in another commit.
     """
 
-    def __init__(self, source: Path = Path(__file__).parents[2]) -> None:
+    def __init__(self, program: Sequence[str] = (sys.executable, "-P", __file__)) -> None:
         self._control, theirs = socket.socketpair()
         with theirs:
             self._process = subprocess.Popen(
-                [sys.executable, "-P", __file__, str(theirs.fileno())],
-                env={"PATH": os.environ["PATH"], "PYTHONPATH": str(source)}, cwd=source,
+                [*program, str(theirs.fileno())],
+                env={"PATH": os.environ["PATH"]}, cwd=Path(__file__).parents[2],
                 stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, pass_fds=[theirs.fileno()],
             )  # fmt: skip
 
@@ -127,7 +127,7 @@ def _main() -> None:
     gc.freeze()  # otherwise each run collects the shared objects when it exits
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reaps the intermediate processes
     sys.argv[1:] = _serve(socket.socket(fileno=int(sys.argv[1])))
-    getattr(__main__, "_run_as_program", __main__.main)()  # releases before 0.11.0 have only `main`
+    __main__.main()
 
 
 if __name__ == "__main__":

@@ -63,8 +63,7 @@ spec:
             - name: backup
               image: localhost/raftsafe/node:0.11.0
               imagePullPolicy: IfNotPresent
-              # --prove is the old spelling of --verify. It also works if the image is set to an earlier release.
-              command: [safe, backup, save, --into, /backups, --prove, --keep, "14", --timeout, "300"]
+              command: [safe, backup, save, --into, /backups, --verify, --keep, "14", --timeout, "300"]
               env:
                 - name: SAFE_SERVER
                   value: https://safe-admin:8500

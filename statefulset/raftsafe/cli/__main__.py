@@ -7,7 +7,6 @@ import gc
 import os
 import resource
 import sys
-lazy from importlib.metadata import packages_distributions
 
 from raftsafe.terminal import program
 from raftsafe.version import VERSION
@@ -26,17 +25,7 @@ def _print_version_if_requested() -> bool:
         return False
 
 
-def _package_conflict_advice() -> str:
-    """Return advice for the error message if another project has installed packages with our names; otherwise ""."""
-    distributions = packages_distributions()
-    others = {project for name in ("node", "sidecar", "statefulset") for project in distributions.get(name, ())} - {
-        "raftsafe"
-    }
-    advice = "in its own virtual environment, as pipx does"
-    return f", {advice}: {', '.join(sorted(others))} has packages of the same names" if others else ""
-
-
-def main() -> None:
+def _run_command() -> None:
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # Ctrl-\ at the prompt would write the value to a core file
     if _print_version_if_requested():
         return
@@ -48,16 +37,16 @@ def main() -> None:
     except ModuleNotFoundError as missing:
         # Without the cli extra, only the two dependencies of the sidecar are installed.
         extra = "dev" if sys.argv[1:2] == ["dev"] or sys.argv[1:3] == ["chaos", "local"] else "cli"
-        sys.exit(f"safe: the {missing.name} package is missing; install raftsafe[{extra}]{_package_conflict_advice()}")
+        sys.exit(f"safe: the {missing.name} package is missing; install raftsafe[{extra}]")
     code = run(sys.argv[1:])
     gc.freeze()  # otherwise Python scans all objects several times at exit
     sys.exit(code)
 
 
-def _run_as_program() -> None:
-    """Run `main` as the whole process. A program that calls `main` itself can still catch its SystemExit."""
-    program.run(main)
+def main() -> None:
+    """Run `safe` as the whole process."""
+    program.run(_run_command)
 
 
 if __name__ == "__main__":
-    _run_as_program()
+    main()

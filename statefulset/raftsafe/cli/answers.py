@@ -12,7 +12,7 @@ from raftsafe.model.api import routes
 from raftsafe.model.api.answers import Secret, Version
 from raftsafe.model.api.answers_changes import Change
 from raftsafe.terminal import output
-lazy from raftsafe.client.advice import setting_notes  # slow to import
+lazy from raftsafe.client.advice import setting_notes
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client

@@ -28,8 +28,6 @@ else:  # generic in the newest click only
 FIELD_NAME_RULE = "a field name has letters, digits, '.', '_' and '-'; it is not '.', and does not start with '..'"
 NAMESPACE_KEY = "raftsafe.namespace"
 """Key in click's `Context.meta` for the value of a command's own -n, which completes a name without a namespace."""
-EARLY_NAMESPACE_KEY = "raftsafe.early_namespace"
-"""Key for the value of an -n before the command. There it names the store's namespace, unlike in kubectl."""
 EMPTY_VALUE_MESSAGE = "it is empty. Is a variable not set?"
 _SERVICE_ACCOUNT = r"[a-z0-9](?:[a-z0-9.-]{0,251}[a-z0-9])?"
 
@@ -66,10 +64,6 @@ class SecretName(TextType):
             if "/" in str(value) and not str(value).startswith(f"{namespace}/"):
                 self.fail("its namespace differs from -n", param, ctx)
             value = value if "/" in str(value) else f"{namespace}/{value}"
-        elif ctx is not None and (early := ctx.meta.get(EARLY_NAMESPACE_KEY)) and names.is_secret(f"{early}/{value}"):
-            has_own_option = any("-n" in each.opts for each in ctx.command.params)
-            advice = f"put `-n {early}` after the command" if has_own_option else f"write the secret as {early}/NAME"
-            raise click.UsageError(f"{advice}; before the command, -n names the store's own namespace", ctx)
         if not names.is_secret(str(value)):
             self.fail(
                 "expected NAMESPACE/NAME, for example payments/db: lowercase letters, digits, '-' and, in the name, "
@@ -204,7 +198,7 @@ PATH = InputPath()
 OUTPUT = OutputPath()
 FOLDER = Folder(may_be_empty=False)
 FOLDER_OR_CURRENT = Folder(may_be_empty=True)
-"""For the options of 0.1.0, which treats an empty argument as the current directory."""
+"""For the options that treat an empty argument as the current directory."""
 SECRET = SecretName()
 WORKLOAD = Workload()
 NAMESPACE = Namespace()

@@ -54,8 +54,8 @@ def split(secrets: Sequence[Declared]) -> list[Batch]:
     return batches
 
 
-def predict(client: Client, batches: Sequence[Batch]) -> list[AppliedSecret] | None:
-    """Return the result that each secret would have, from a dry run of each batch. None if the node has no dry run.
+def predict(client: Client, batches: Sequence[Batch]) -> list[AppliedSecret]:
+    """Return the result that each secret would have, from a dry run of each batch.
 
     Raises ClientError with the refusal that sending the batches would get.
     """
@@ -67,8 +67,6 @@ def predict(client: Client, batches: Sequence[Batch]) -> list[AppliedSecret] | N
                 routes.APPLY, requests.Apply(secrets=tuple(batch)), queries.ApplyQuery(dry_run=True)
             )
         except ClientError as error:
-            if error.is_unknown_query:
-                return None
             raise _name_secret_in_error(error, batch) from None
         predictions += answer.secrets
         if not answer.needs or not answer.room:

@@ -1,12 +1,12 @@
 """Keeps blank fields (model/blank.py) from replacing stored values where no node checks them.
 
-A blank field has no value in its file, which is what an unset variable leaves in a template. Nodes before 0.4.0 do not
-know `blank_fields`, and a client-side dry run sends no write. The check then runs here, on what the user may read.
+A blank field has no value in its file, which is what an unset variable leaves in a template. A preview by a user who
+may not write reaches no check of a node. The check then runs here, on what the user may read.
 """
 
 import contextlib
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -14,7 +14,6 @@ from raftsafe.cli import batches
 from raftsafe.client.errors import REFUSED, ClientError
 from raftsafe.model import blank
 from raftsafe.model.api import routes
-from raftsafe.model.api.answers_changes import Written
 from raftsafe.model.api.requests import Declared, Patch, Put
 
 if TYPE_CHECKING:
@@ -29,8 +28,8 @@ def check_declared(client: Client, secrets: list[Declared], *, preview: bool, as
     """Check the blank fields of an apply before its first write, and return the secrets to send. Raises ClientError.
 
     With `ask_store`, the node does the check if it can, and the secrets are returned unchanged. Otherwise the check
-    runs here, and `blank_fields` is cleared, because an older node would reject it. A `preview` skips secrets that the
-    user may not read.
+    runs here, and `blank_fields` is cleared, because they have been checked. A `preview` skips secrets that the user
+    may not read.
     """
     with_blanks = [secret for secret in secrets if secret.blank_fields]
     if not with_blanks or (ask_store and _is_checked_by_store(client, with_blanks)):
@@ -50,8 +49,8 @@ def check(client: Client, name: str, blank_values: Mapping[str, bytes]) -> None:
         if error.code != "forbidden":
             raise
         message = (
-            f"{name} has a field that is blank or null; nodes before 0.4.0 cannot check whether it would replace a "
-            "stored value, and you may not read the secret"
+            f"{name} has a field that is blank or null; whether it would replace a stored value is unknown, "
+            "because you may not read the secret"
         )
         raise CannotCompareError(message, code="invalid", exit_code=REFUSED, hint=blank.HINT) from None
     if lost is not None:
@@ -62,11 +61,12 @@ def check(client: Client, name: str, blank_values: Mapping[str, bytes]) -> None:
 def _is_checked_by_store(client: Client, secrets: Sequence[Declared]) -> bool:
     """Find out with a dry run whether the node checks blank fields for this user. Raises the node's refusal."""
     try:
-        return batches.predict(client, batches.split(secrets)) is not None
+        batches.predict(client, batches.split(secrets))
     except ClientError as error:
-        if error.is_unknown_key or error.code == "forbidden":
+        if error.code == "forbidden":
             return False
         raise
+    return True
 
 
 def _blank_values(request: Declared | Put | Patch) -> dict[str, bytes]:
@@ -92,23 +92,3 @@ def _first_overwritten_field(client: Client, name: str, blank_values: Mapping[st
         if field.size != len(new) or client.get(routes.VALUE, name).data.fields.get(field.name) != new:
             return field.name
     return None
-
-
-# Released names, which raftsafe itself no longer uses.
-
-
-def send[Write: (Put, Patch)](
-    client: Client, route: routes.Route[Write, Any, Written], name: str, body: Write
-) -> Written:
-    """Send a put or a patch, also to a node that does not know `blank_fields`. Raises ClientError.
-
-    If the node rejects that key, the check runs here, and the request is sent again without it.
-    This is for programs that want the refusal: `safe put` and `safe patch` only warn (advice/write_notes.py).
-    """
-    try:
-        return client.send(route, name, body)
-    except ClientError as error:
-        if not (body.blank_fields and error.is_unknown_key):
-            raise
-    check(client, name, _blank_values(body))
-    return client.send(route, name, replace(body, blank_fields=()))

@@ -1,6 +1,5 @@
 """Reports what a command did to a secret's canary or rotation in progress, and to its schedule."""
 
-import time
 from collections.abc import Iterator
 from typing import Final
 
@@ -13,13 +12,7 @@ from raftsafe.model.api.answers_changes import (
     Written,
     describe_brought_back,
 )
-from raftsafe.model.attributes import Attributes
 from raftsafe.terminal import output
-lazy from raftsafe.client.advice import (
-    setting_notes,  # slow to import
-    write_notes,  # slow to import
-)
-lazy from raftsafe.client.advice.note import LOGINS_AT_RISK  # slow to import
 
 _CANARY_MESSAGES: Final = {
     "continued": "the canary of {name} continues",
@@ -94,17 +87,3 @@ def _describe_progress(name: str, report: InProgress) -> Iterator[str]:
             f"follow it: safe get {name}"
         )
     yield from appliers.describe_risks(name, report)
-
-
-# Released names, which raftsafe itself no longer uses.
-def describe_rotation_end(answer: Written | AppliedSecret, *, canary: bool) -> str:
-    return setting_notes.describe_rotation_end(answer, canary=canary)
-
-
-def warn(answer: Written | AppliedSecret, *, dry_run: bool = False) -> None:
-    notes = write_notes.about_contents(answer, is_dry_run=dry_run)
-    output.note_each(each for each in notes if dry_run or each.reason != LOGINS_AT_RISK)
-
-
-def warn_of_later_start(answer: Written | AppliedSecret, change: Attributes, *, canary: bool) -> None:
-    output.note_each(setting_notes.about_later_start(answer, change, int(time.time() * 1000), canary=canary))

@@ -12,8 +12,8 @@ import click
 from click.core import ParameterSource
 from click.shell_completion import CompletionItem
 
-from raftsafe.cli import global_options, habits, spellings
-from raftsafe.cli.arguments import EARLY_NAMESPACE_KEY, Context, is_workload
+from raftsafe.cli import global_options
+from raftsafe.cli.arguments import Context, is_workload
 from raftsafe.cli.in_image import refuse_in_image
 from raftsafe.cli.parsing import Group
 from raftsafe.client.connection import ClusterOptions
@@ -111,13 +111,6 @@ Exit codes: 0 done, 1 refused, 2 wrong usage or setting, 3 try again later.
 class LazyGroup(Group):
     """A group that lists its commands by name, and imports one only to run it."""
 
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Parse the options before the command, and remember an -n among them for a later error."""
-        rest = super().parse_args(ctx, args)
-        if habits.names_namespace(args[: len(args) - len(rest)]):
-            ctx.meta[EARLY_NAMESPACE_KEY] = ctx.params.get("namespace")
-        return rest
-
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(COMMANDS)
 
@@ -152,7 +145,7 @@ class LazyGroup(Group):
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         commands = [CompletionItem(name, help=text) for name, text in SUMMARIES.items() if name.startswith(incomplete)]
-        return commands + spellings.complete_options(ctx, incomplete)
+        return commands + click.Command.shell_complete(self, ctx, incomplete)
 
 
 def extra_of(module: str) -> str:
@@ -198,8 +191,6 @@ def _print_version(ctx: click.Context, _: click.Parameter, is_requested: bool) -
 @click.option(
     "--store-namespace",
     "namespace",
-    cls=spellings.RenamedOption,
-    old_spellings=["-n", "--namespace"],
     envvar="SAFE_NAMESPACE",
     default=NAMESPACE,
     show_default=True,
@@ -209,8 +200,6 @@ def _print_version(ctx: click.Context, _: click.Parameter, is_requested: bool) -
 @click.option(
     "--as-service-account",
     "account",
-    cls=spellings.RenamedOption,
-    old_spellings=["--as-serviceaccount"],
     envvar="SAFE_AS_SERVICEACCOUNT",
     metavar="NAMESPACE/NAME",
     help="Act as this service account, for kubeconfig users who have no token.",

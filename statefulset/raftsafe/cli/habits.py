@@ -3,7 +3,7 @@
 import re
 from collections.abc import Sequence
 from typing import Final
-lazy import difflib  # only a mistake needs it
+lazy import difflib
 
 import click
 
@@ -107,7 +107,7 @@ def translate_command_args(command: click.Command, args: list[str]) -> list[str]
     Raises click.UsageError for an unsupported output format, and for a `get` of several secrets.
     """
     options = [param for param in command.params if isinstance(param, click.Option)]
-    has_namespace = names_namespace(args)
+    has_namespace = _names_namespace(args)
     words, positionals = _translate_options(command.name, options, args, has_namespace)
     if command.name == "get":
         return _translate_get(words, positionals, has_namespace)
@@ -117,7 +117,7 @@ def translate_command_args(command: click.Command, args: list[str]) -> list[str]
     return words
 
 
-def names_namespace(args: Sequence[str]) -> bool:
+def _names_namespace(args: Sequence[str]) -> bool:
     """Return whether the arguments select a namespace, also in the forms -nshop and --namespace=shop."""
     return any(word.startswith(("-n", "--namespace")) for word in args)
 

@@ -5,8 +5,6 @@ from typing import Final
 
 import click
 
-from raftsafe.cli import spellings
-
 Sections = Mapping[str, Sequence[str]]
 """Maps the title of each section to the long names of its options."""
 
@@ -21,7 +19,7 @@ def write_options(ctx: click.Context, formatter: click.HelpFormatter, sections: 
     rows: dict[str, list[tuple[str, str]]] = {title: [] for title in (*sections, default_title, _COMMON_TITLE)}
     for param in ctx.command.get_params(ctx):
         if isinstance(param, click.Option) and (row := param.get_help_record(ctx)):
-            title = _COMMON_TITLE if _is_common(param) else titles.get(spellings.long_name(param), default_title)
+            title = _COMMON_TITLE if _is_common(param) else titles.get(long_name(param), default_title)
             rows[title].append(row)
     for title, section_rows in rows.items():
         if section_rows:
@@ -29,7 +27,12 @@ def write_options(ctx: click.Context, formatter: click.HelpFormatter, sections: 
                 formatter.write_dl(section_rows)
 
 
+def long_name(option: click.Option) -> str:
+    """Return the name by which messages and sections refer to an option."""
+    return next((name for name in option.opts if name.startswith("--")), option.opts[0])
+
+
 def _is_common(option: click.Option) -> bool:
     """Return whether most commands have this option. The --output of `safe images` is a directory, not a format."""
-    name = spellings.long_name(option)
+    name = long_name(option)
     return name in _COMMON_OPTIONS or (name == "--output" and isinstance(option.type, click.Choice))

@@ -1,4 +1,4 @@
-"""Words the columns AUTHOR, CHANGES and FIELDS of `safe history`. Nodes before 0.10.0 report only the last."""
+"""Words the columns AUTHOR, CHANGES and FIELDS of `safe history`."""
 
 from collections.abc import Sequence
 from typing import Final

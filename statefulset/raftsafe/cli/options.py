@@ -7,13 +7,13 @@ from typing import Any, Literal
 
 import click
 
-from raftsafe.cli import arguments, global_options, printing, spellings
+from raftsafe.cli import arguments, global_options, printing
 from raftsafe.client import discovery
 from raftsafe.client.connection import ClusterOptions
 from raftsafe.client.errors import REFUSED, ClientError, usage
 from raftsafe.sidecar.settings import duration
 from raftsafe.terminal import output
-lazy from raftsafe.client.http import Client  # slow to import, and --help does not need it
+lazy from raftsafe.client.http import Client
 
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON, errors too (on standard error).")
 
@@ -53,7 +53,7 @@ if_version_option = click.option(
     "--if-version", type=click.IntRange(min=1), metavar="N", help="Only if the current version is N."
 )
 key_option = click.option(
-    "--recovery-key", "key_file", cls=spellings.RenamedOption, old_spellings=["--key"],
+    "--recovery-key", "key_file",
     type=arguments.PATH, metavar="PATH",
     help="File with the recovery key. Without it, the store that created the backup must decrypt it.",
 )  # fmt: skip

@@ -11,14 +11,14 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import click
-from click.shell_completion import CompletionItem
 
-from raftsafe.cli import arguments, global_options, habits, help_sections, spellings
+from raftsafe.cli import arguments, global_options, habits, help_sections
 from raftsafe.client.errors import ClientError, reading
 from raftsafe.terminal import output, reader
 
 REPEATABLE_OPTIONS = ("timeout",)
 """Options that may be repeated without a note, so that a user can override the value in a shell alias."""
+_NAMESPACE_OPTIONS = ("-n", "--namespace")
 
 Parse = Callable[[click.Context, list[str]], list[str]]
 
@@ -65,11 +65,13 @@ def _describe_unknown_option(ctx: click.Context, args: list[str], error: click.N
     global_option = _misplaced_global_option(ctx, option)
     if global_option:
         return f"{problem}; an option that selects the store goes first: safe {global_option} VALUE COMMAND"
+    if ctx.parent is None and option in _NAMESPACE_OPTIONS:
+        return f"{problem}; put it after the command, or name the store's own namespace with --store-namespace"
     if may_quote and _has_option(ctx, ctx.command, option):  # click has refused it here, so it is a subcommand's
         return f"{problem}; put it after the command"
     if option == "--wait" and ctx.command.name in habits.DELIVERING_COMMANDS:
         return f"{problem}; run `safe rollout status NAME --wait` afterward"
-    similar = " or ".join(_similar_options(ctx.command, error))
+    similar = " or ".join(error.possibilities or _matching_long_options(ctx.command, option))
     if similar:
         return f"{problem} (did you mean {similar}?){reminder}"
     return f"{problem}{reminder}"
@@ -98,19 +100,12 @@ def _describe_position(args: list[str], option: str, command: str) -> str:
 
 
 def _misplaced_global_option(ctx: click.Context, word: str) -> str:
-    """Return the current name of the global option that an unknown option after a command spells; otherwise ""."""
+    """Return the global option that an unknown option after a command stands for; otherwise ""."""
     means_own_namespace = "--namespace" in _matching_long_options(ctx.command, word)
     if ctx.parent is None or means_own_namespace:
         return ""
-    name = spellings.renames(ctx.find_root().command).get(word, word)
+    name = "--store-namespace" if word in _NAMESPACE_OPTIONS else word
     return name if name in global_options.OPTIONS.values() else ""
-
-
-def _similar_options(command: click.Command, error: click.NoSuchOption) -> list[str]:
-    """Return the current names of the options that resemble an unknown one."""
-    renames = spellings.renames(command)
-    similar = error.possibilities or _matching_long_options(command, error.option_name)
-    return list(dict.fromkeys(renames.get(name, name) for name in similar))
 
 
 def _matching_long_options(command: click.Command, short: str) -> list[str]:
@@ -146,7 +141,7 @@ def _note_repeated(ctx: click.Context, args: list[str]) -> list[str]:
     ]
     for param in dict.fromkeys(single_valued):
         if single_valued.count(param) > 1 and param.name not in REPEATABLE_OPTIONS:
-            output.note(f"note: {spellings.long_name(param)} is given more than once; the last one is used")
+            output.note(f"note: {help_sections.long_name(param)} is given more than once; the last one is used")
     return rest
 
 
@@ -166,9 +161,6 @@ class Command(click.Command):
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         help_sections.write_options(ctx, formatter, self.sections)
-
-    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
-        return spellings.complete_options(ctx, incomplete)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the arguments. Refuse extra ones, and two inputs that would read the same pipe."""
@@ -203,7 +195,7 @@ class Command(click.Command):
         for param in self.params:
             value = ctx.params.get(param.name or "")
             if value is not None and (param.type is arguments.PATH or isinstance(param.type, arguments.FieldFile)):
-                label = spellings.long_name(param) if isinstance(param, click.Option) else f"the {param.name}"
+                label = help_sections.long_name(param) if isinstance(param, click.Option) else f"the {param.name}"
                 for item in value if param.multiple or param.nargs < 0 else [value]:
                     # An item is a path, or (field, path) for FIELD=PATH.
                     yield item[1] if isinstance(item, tuple) else item, label

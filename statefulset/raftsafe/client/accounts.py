@@ -1,7 +1,6 @@
 """Resolves the service accounts that a SafeSecret names without a namespace. Pure.
 
 Kustomize and Helm set the namespace of a resource, but not one inside its spec. Only a SafeSecret has this short form.
-The store must keep refusing it, because a safe-control before 0.10.0 passes it on unchanged.
 """
 
 from collections.abc import Mapping

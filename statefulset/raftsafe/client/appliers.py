@@ -35,12 +35,7 @@ WITHOUT_OVERLAP: Final = (
 def list_secrets(client: Client, namespace: str = "") -> list[Secret]:
     """List the secrets that have an applier and are not deleted, from one node's local state. Raises ClientError."""
     query = queries.ListQuery(namespace=namespace, applier=True, consistency="local", limit=queries.MAX_PAGE)
-    try:
-        pages = list(itertools.islice(client.pages(query), MAX_PAGES))
-    except ClientError as error:
-        if error.is_unknown_query:  # a store with a node before 0.4.0 has no appliers
-            return []
-        raise
+    pages = list(itertools.islice(client.pages(query), MAX_PAGES))
     return [secret for page in pages for secret in page.data.secrets if not secret.deleted]
 
 
@@ -101,11 +96,6 @@ def describe_risks(name: str, report: InProgress) -> Iterator[str]:
         yield (
             f"the new value of {name} is not valid before {output.when(report.valid_from_ms)}; to release it now: "
             f"safe patch {name} --not-before never"
-        )
-    if report.shares_window:
-        yield (
-            f"until the store reaches level 12, the version of {name} that applications keep has the new one's "
-            "validity window: they lose it outside that window, and get it again if it had expired"
         )
     if report.outlasts_expiry:
         yield (

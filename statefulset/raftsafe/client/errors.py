@@ -10,10 +10,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from raftsafe.model.errors import (
-    LEVEL_TOO_LOW,
-    NODE_TOKEN_REJECTED,
     UNKNOWN_KEY,
-    UNKNOWN_OUTCOME,
     UNKNOWN_QUERY,
     UNKNOWN_ROUTE,
 )
@@ -32,41 +29,18 @@ UNAVAILABLE: Final = 3
 """No node could serve the request (no quorum, unavailable, no connection). Retrying later may help."""
 CREDENTIALS_REFUSED: Final = "credentials_refused"
 """The subcode for a user's credentials that cannot be obtained, or that the API server does not accept."""
-_SUBCODES_BY_PREFIX: Final = {
-    **dict.fromkeys(sentences.OLD_LEVEL_TOO_LOW, LEVEL_TOO_LOW),
-    sentences.UNKNOWN_QUERY: UNKNOWN_QUERY,
-    f"the body {sentences.UNKNOWN_KEY}": UNKNOWN_KEY,
-    sentences.NO_ROUTE: UNKNOWN_ROUTE,
-}
+_UNKNOWN_TO_NODE: Final = (UNKNOWN_ROUTE, UNKNOWN_KEY, UNKNOWN_QUERY)
+_UNKNOWN_WITHOUT_SUBCODE: Final = ("there is no such route", "a key that does not exist", "an object with known keys")
+"""The same refusals from a node that is too old to send a subcode."""
 _REWORDED_HINTS: Final = {
     sentences.DECIDE_ANEW: "check the secret with `safe get`, and retry if the change is still needed",
 }
 """Clearer wordings of hints that nodes cannot change, because they are part of the replicated state."""
 
 
-def infer_subcode(message: str) -> str:
-    """Infer the subcode from the message of a release that does not send one. Return "" if there is none."""
-    if sentences.NO_ANSWER in message or sentences.PAST_DEADLINE in message:
-        return UNKNOWN_OUTCOME
-    if sentences.CANNOT_CHECK + sentences.RETURNED_401 in message:
-        return NODE_TOKEN_REJECTED
-    if message.endswith((sentences.UNKNOWN_NESTED_KEY, sentences.OLD_UNKNOWN_NESTED_KEY)):
-        return UNKNOWN_KEY
-    return next((subcode for start, subcode in _SUBCODES_BY_PREFIX.items() if message.startswith(start)), "")
-
-
-def explain_old_release(message: str, hint: str, subcode: str) -> tuple[str, str]:
-    """Return a clearer message and hint if a node rejected a request because of its release or level.
-
-    An old node cannot explain that itself. Any other message and hint are returned unchanged.
-    """
-    if (subcode or infer_subcode(message)) in (UNKNOWN_ROUTE, UNKNOWN_KEY, UNKNOWN_QUERY):
-        cause = f"the store node runs a release before {VERSION} that does not have this feature"
-        return cause, f"upgrade the store ({DOCS}/upgrading.md); `safe status` shows each node's version"
-    if message in sentences.OLD_VAGUE_LEVEL:
-        rises = "the level rises automatically, by default six hours after the last node is upgraded"
-        return "this feature waits for the store's level to rise", f"{rises}; `safe status` shows when"
-    return message, hint
+def is_from_old_store(message: str, subcode: str) -> bool:
+    """Return whether a node has refused a request because its release lacks the route or one of the keys."""
+    return subcode in _UNKNOWN_TO_NODE or any(words in message for words in _UNKNOWN_WITHOUT_SUBCODE)
 
 
 def reword_hint(hint: str) -> str:
@@ -93,16 +67,6 @@ class ClientError(Exception):
         self.request_id = request_id
 
     @property
-    def is_unknown_query(self) -> bool:
-        """Whether a node refused a query parameter because its release does not have it."""
-        return self.subcode == UNKNOWN_QUERY
-
-    @property
-    def is_unknown_key(self) -> bool:
-        """Whether a node rejected a key of the body because its release does not have it."""
-        return self.subcode == UNKNOWN_KEY
-
-    @property
     def is_token_refused(self) -> bool:
         """Whether a node refused the caller's token, which says nothing about the request itself."""
         return self.code.startswith("token_")
@@ -127,6 +91,13 @@ class UnknownOutcomeError(ClientError):
 def usage(message: str, hint: str = "") -> ClientError:
     """Build the error for a wrong command line, file or setting."""
     return ClientError(message, code="usage", exit_code=USAGE, hint=hint)
+
+
+def old_store() -> ClientError:
+    """Build the error for a store that is too old for a request."""
+    message = f"the store node runs a release before {VERSION} that does not have this feature"
+    hint = f"upgrade the store ({DOCS}/upgrading.md); `safe status` shows each node's version"
+    return ClientError(message, code="invalid", exit_code=REFUSED, hint=hint)
 
 
 def conflict(message: str, hint: str) -> ClientError:

@@ -3,7 +3,6 @@
 import itertools
 from typing import TYPE_CHECKING, Final
 
-from raftsafe.client.errors import ClientError
 from raftsafe.model.api import queries
 from raftsafe.model.api.answers import Expiry, Secret
 from raftsafe.terminal import output
@@ -17,12 +16,7 @@ MAX_PAGES: Final = 20
 def list_secrets(client: Client, namespace: str = "") -> list[Secret]:
     """List the secrets that have expired or expire soon, from one node's local state. Raises ClientError."""
     query = queries.ListQuery(namespace=namespace, expiring=True, consistency="local", limit=queries.MAX_PAGE)
-    try:
-        return [secret for page in itertools.islice(client.pages(query), MAX_PAGES) for secret in page.data.secrets]
-    except ClientError as error:
-        if error.is_unknown_query:
-            error.message = "this check requires nodes of 0.4.0 or later"
-        raise
+    return [secret for page in itertools.islice(client.pages(query), MAX_PAGES) for secret in page.data.secrets]
 
 
 def describe_expiry(expiry: Expiry, now_ms: float) -> str:

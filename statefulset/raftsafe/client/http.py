@@ -28,8 +28,8 @@ from raftsafe.client.errors import (
     REFUSED,
     UNAVAILABLE,
     ClientError,
-    explain_old_release,
-    infer_subcode,
+    is_from_old_store,
+    old_store,
     reword_hint,
     usage,
 )
@@ -450,8 +450,11 @@ def answer_of(
     remedy = problem.hint if problem != Problem() else "is something other than the store behind this address?"
     message = with_option_names(detail, prefix)
     hint = with_option_names(reword_hint(remedy), prefix)
-    subcode = problem.subcode or infer_subcode(detail)
-    message, hint = explain_old_release(message, hint, subcode)
+    subcode = problem.subcode
+    if is_from_old_store(detail, subcode):
+        refusal = old_store()
+        message = refusal.message
+        hint = refusal.hint
     if status in RETRYABLE_STATUSES or success:  # a success gets here only if its body is not usable JSON
         retry_after = _retry_after_seconds(headers.get("retry-after"))
         return Failure("answered", server, message, code, hint, request_id, retry_after, subcode=subcode)

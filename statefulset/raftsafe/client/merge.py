@@ -12,14 +12,13 @@ get it.
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any
 
 from raftsafe.client.decoding import amended, to_json
 from raftsafe.client.failures import unavailable
 from raftsafe.client.http import Answer
 from raftsafe.client.retries import Failure, Stop
 from raftsafe.model.api.answers import (
-    APPLIER_OUTSIDE_WINDOW,
     HIDDEN,
     Applying,
     Canary,
@@ -36,8 +35,6 @@ from raftsafe.sidecar.wire import reasons
 from raftsafe.terminal import output
 
 Key = tuple[str, str, str]
-OLD_STORE: Final = "that needs store nodes of 0.5.0 or later"
-"""Why an older store does not list pods. No wait would change that."""
 
 
 def key(pod: Pod) -> Key:
@@ -293,7 +290,7 @@ class Rollout:
         `current` alone does not say so, because it also counts the pods that keep the previous version during a canary.
         """
         is_waiting = self.unasked or self.tried or self.awaits_applier or self.locked_out or self.restarting
-        is_unproved = self.unlisted not in ("", OLD_STORE) or self.unstarted or self.refused
+        is_unproved = self.unlisted or self.unstarted or self.refused
         return self.current == len(self.counted) and not (is_waiting or is_unproved)
 
     @property
@@ -332,11 +329,6 @@ class Rollout:
             **({} if self.canary is None else {"canary": to_json(self.canary)}),
             **({} if self.pause is None else {"pause": to_json(self.pause)}),
         }
-
-    @property
-    def is_held(self) -> bool:
-        """The released name of `awaits_applier`."""
-        return self.awaits_applier
 
 
 def pod_json(pod: Pod, stranded_on: str) -> dict[str, Any]:
@@ -411,7 +403,3 @@ def _absent_members_pods(answers: Sequence[NodeRollout], absent: Sequence[str]) 
     return {
         member.node: member for member in sorted(reports, key=lambda member: member.since_ms) if member.node in absent
     }
-
-
-# Released names, which raftsafe itself no longer uses.
-OUTSIDE_WINDOW: Final = f"the applier {APPLIER_OUTSIDE_WINDOW}"

@@ -1,12 +1,9 @@
 """Reads and formats the limits and the usage of namespaces."""
 
-import contextlib
-from collections.abc import Iterator
 from typing import TYPE_CHECKING, Literal
 
 from msgspec.structs import replace
 
-from raftsafe.client.errors import ClientError
 from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers_cluster import Quota, Quotas, Share
 from raftsafe.model.quota import Resource
@@ -15,25 +12,12 @@ if TYPE_CHECKING:
     from raftsafe.client.http import Client
 
 
-@contextlib.contextmanager
-def explain_missing_route() -> Iterator[None]:
-    """Replace the "not found" error of a node that has no quotas with a message that names the cause."""
-    try:
-        yield
-    except ClientError as error:
-        if error.code == "not_found":
-            error.message = "quotas require release 0.3.0 on the store's nodes"
-            error.hint = "see docs/upgrading.md"
-        raise
-
-
 def list_quotas(
     client: Client, namespace: str = "", consistency: Literal["linearizable", "local"] = "linearizable"
 ) -> Quotas:
     """Fetch all pages of quotas, and return them as one. Raises ClientError."""
     query = queries.QuotaQuery(namespace=namespace, consistency=consistency)
-    with explain_missing_route():
-        quotas = client.get(routes.QUOTAS, query=query, patient=consistency != "local").data
+    quotas = client.get(routes.QUOTAS, query=query, patient=consistency != "local").data
     while quotas.next:
         page = client.get(routes.QUOTAS, query=replace(query, after=quotas.next)).data
         quotas = replace(page, namespaces=quotas.namespaces + page.namespaces)

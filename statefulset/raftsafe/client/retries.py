@@ -7,9 +7,7 @@ seconds.
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 
-from raftsafe.client.errors import infer_subcode
 from raftsafe.model.errors import TOO_MANY_REVIEWS, UNKNOWN_OUTCOME
-from raftsafe.sidecar.wire import sentences
 
 CONNECT_SECONDS: Final = 1.0
 """The timeout for TCP and TLS. A reachable node needs milliseconds; an unreachable one must not use up the deadline."""
@@ -135,7 +133,7 @@ class Retries:
         # An attempt with little time left may fail only for that reason, so it does not replace an earlier failure.
         if not self._may_be_for_lack_of_time(failure):
             self._last[failure.server] = failure
-        self._unsure |= failure.kind == "lost" or (failure.subcode or infer_subcode(failure.message)) == UNKNOWN_OUTCOME
+        self._unsure |= failure.kind == "lost" or failure.subcode == UNKNOWN_OUTCOME
 
     def _may_be_for_lack_of_time(self, failure: Failure) -> bool:
         """Return whether the server's earlier failure says more than this one, whose attempt had little time."""
@@ -206,7 +204,3 @@ class Retries:
         if kinds <= {"untrusted", "unreachable"}:
             return "untrusted" in kinds or not self._patient
         return False
-
-
-# Released names, which raftsafe itself no longer uses.
-UNKNOWN_OUTCOME_MESSAGES: Final = (sentences.PAST_DEADLINE, sentences.NO_ANSWER)

@@ -63,7 +63,7 @@ class OnceAMinute(logging.Filter):
         return True
 
 
-def main() -> None:
+def _run_action() -> None:
     """Protect the process's memory, run the action that the command line names, and exit with its code."""
     # PID 1 of a container ignores signals that have no handler, and `identity` installs none.
     signal.signal(signal.SIGTERM, lambda *_: os._exit(128 + signal.SIGTERM))
@@ -89,10 +89,10 @@ def main() -> None:
     sys.exit(code)
 
 
-def _run_as_program() -> None:
-    """Run `main` as the whole process. A program that calls `main` itself can still catch its SystemExit."""
-    program.run(main)
+def main() -> None:
+    """Run safe-control as the whole process."""
+    program.run(_run_action)
 
 
 if __name__ == "__main__":
-    _run_as_program()
+    main()

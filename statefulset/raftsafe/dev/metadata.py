@@ -100,8 +100,3 @@ class MetadataStore:
         self._events.append({"type": kind, "object": document})
         self._changed.notify_all()
         return document
-
-
-# Released names, which raftsafe itself no longer uses.
-
-Document = MutableDocument

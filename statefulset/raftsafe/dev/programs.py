@@ -118,7 +118,3 @@ def sidecar_env(
         "SAFE_POD": pod,
         "SAFE_SECRETS": ",".join(want),
     }
-
-
-# Released names, which raftsafe itself no longer uses.
-ADMIN: Final = "system:serviceaccount:raftsafe:admin"

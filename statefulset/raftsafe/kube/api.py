@@ -182,8 +182,3 @@ def _document(status: int, data: bytes, absent: tuple[int, ...] = (404, 409)) ->
         raise error_for_status(status)
     with translated():
         return dict(json.loads(data))
-
-
-# Released names, which raftsafe itself no longer uses.
-
-Document = MutableDocument

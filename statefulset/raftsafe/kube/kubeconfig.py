@@ -28,7 +28,7 @@ from raftsafe.kube.session import Session
 from raftsafe.model.kube import kube_paths
 lazy from raftsafe.kube import provider
 lazy from raftsafe.kube.api import Api
-lazy from raftsafe.kube.forward import PodPort  # slow to import
+lazy from raftsafe.kube.forward import PodPort
 lazy from raftsafe.kube.plugin import Plugin
 
 TOKEN_SECONDS: Final = 3600

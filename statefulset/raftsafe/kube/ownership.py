@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from raftsafe.install.installation import APPLIED, CONTROL
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
+from raftsafe.model.kube.documents import Document
 
 MANAGER: Final = "raftsafe"
 """Our field manager, which the API server takes from the User-Agent."""

@@ -10,7 +10,6 @@ from raftsafe.model.kube import pods, weight
 from raftsafe.model.kube.documents import Document
 from raftsafe.model.kube.pod import ContainerStatus, Pod
 from raftsafe.model.kube.timestamps import milliseconds
-from raftsafe.model.kube.workload import workload_of
 
 STABLE_MS: Final = 300_000
 """How long after a crash a Ready pod counts as healthy again."""
@@ -135,14 +134,3 @@ def _last_crash(container: ContainerStatus) -> Crash | None:
     ended_ms = milliseconds(ended.finished_at)
     started_ms = milliseconds(ended.started_at) or ended_ms
     return Crash(ended_ms, started_ms, container.name, ended.exit_code, _digest(container))
-
-
-# Released names, which raftsafe itself no longer uses.
-
-OTHER_CAUSES: Final = (*kube_pod.LOST_WITH_NODE, kube_pod.OUT_OF_MEMORY)
-
-
-def workload_name(metadata: Document) -> str:
-    """Return the kind and name of the pod's workload, or of the pod if it has none."""
-    workload = workload_of(metadata)
-    return f"{workload.kind} {workload.name}"

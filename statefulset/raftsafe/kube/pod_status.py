@@ -4,10 +4,9 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
+from raftsafe.model.kube.documents import Document
 from raftsafe.model.kube.timestamps import milliseconds
 from raftsafe.sidecar.wire.sentences import HINT, LAST_AUDIT_LINES, NODE_ERROR
-lazy from raftsafe.model.kube.pod import decode  # here, so that `safe` starts without it
 
 NORMAL_STATES: Final = (("waiting", "PodInitializing"), ("terminated", "Completed"))
 """Container states that are no problem: it has not started yet, or it has completed."""
@@ -140,12 +139,3 @@ def problem(pod: Document) -> str:
             if entry["type"] == "PodScheduled" and entry["status"] == "False" and entry.get("message")
         ]
     return "; ".join(line[:MAX_PROBLEM_LENGTH] for line in dict.fromkeys(problems)) or str(status.get("reason") or "")
-
-
-# Released names, which raftsafe itself no longer uses.
-ready = is_serving
-
-
-def abandoned(pod: Document) -> bool:
-    """Return whether the pod's status shows that its Kubernetes node is NotReady."""
-    return decode(pod).status.is_abandoned

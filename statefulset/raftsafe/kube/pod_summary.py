@@ -111,8 +111,3 @@ def _least_for_scheduling(spec: MutableDocument) -> MutableDocument:
 def _pick_in_lists(document: Mapping[str, Any], lists: Iterable[str], keys: tuple[str, ...]) -> MutableDocument:
     """Return those of the lists that the document has, with only `keys` in each item."""
     return {name: [pick(item, keys) for item in items or ()] for name, items in pick(document, lists).items()}
-
-
-# Released names, which raftsafe itself no longer uses.
-
-Document = MutableDocument

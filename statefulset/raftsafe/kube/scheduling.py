@@ -17,9 +17,8 @@ from typing import Final
 
 from raftsafe.kube import pod_status
 from raftsafe.model import quantity as kube_quantity
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
-from raftsafe.model.kube.labels import holds
-from raftsafe.model.kube.labels import selects as selects  # noqa: PLC0414  # it is released under this name too
+from raftsafe.model.kube.documents import Document
+from raftsafe.model.kube.labels import holds, selects
 
 Amounts = Mapping[str, Decimal]
 

@@ -16,6 +16,7 @@ from typing import Final
 from raftsafe.kube import pod_status, scheduling
 from raftsafe.kube.scheduling import Machine
 from raftsafe.model.kube.documents import Document
+from raftsafe.model.kube.labels import selects
 
 ALL_NAMESPACES: Final = ""
 
@@ -147,7 +148,7 @@ class Topology:
         labels = pod["metadata"].get("labels") or {}
         return (
             rule.get("labelSelector") is not None
-            and scheduling.selects(rule["labelSelector"], labels)
+            and selects(rule["labelSelector"], labels)
             and all(
                 labels.get(key) == owner_labels[key] for key in rule.get("matchLabelKeys") or () if key in owner_labels
             )
@@ -169,7 +170,7 @@ class Topology:
             return namespace in (named or [own_namespace])
         if namespace in named or not selector:
             return True
-        return scheduling.selects(selector, self._namespace_labels().get(namespace, {}))
+        return selects(selector, self._namespace_labels().get(namespace, {}))
 
     def _is_placed(self, pod: Document) -> bool:
         return pod["spec"].get("nodeName") in self._machines and not pod_status.ended(pod)

@@ -9,13 +9,10 @@ or does not use the secret.
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
-
-from msgspec.structs import replace
+from typing import NamedTuple
 
 from raftsafe.cli.advice import held_traffic
 from raftsafe.client import canaries
-from raftsafe.client.decoding import amended
 from raftsafe.client.merge import Rollout, full_name
 from raftsafe.client.rollouts import evidence, present_value, whole_restarts
 from raftsafe.client.rollouts.evidence import Witness
@@ -24,10 +21,9 @@ from raftsafe.control.injector.restart import wants_restart
 from raftsafe.kube.budget import why_left_out
 from raftsafe.model.api.answers import Standing
 from raftsafe.model.api.answers_consumers import Consumer, Consumers
-from raftsafe.model.api.evidence import Gap, NotHeld
 from raftsafe.model.kube import rolling_update
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
-from raftsafe.model.kube.pods import has_probe, holds, probes_only_port
+from raftsafe.model.kube.documents import Document
+from raftsafe.model.kube.pods import has_probe, probes_only_port
 from raftsafe.model.kube.workloads import not_replaced
 from raftsafe.model.renamed import accept_keywords
 
@@ -94,10 +90,6 @@ def advise(rollout: Rollout, cluster: ClusterView, consumers: Consumers | None =
         consumers = Consumers(
             consumers=tuple(_consumers_in(cluster, rollout)), error=consumers.error if consumers else ""
         )
-    else:
-        consumers = replace(
-            consumers, consumers=tuple(_with_ignored_hold(each, cluster) for each in consumers.consumers)
-        )
     witnesses = evidence.witnesses(rollout, consumers)
     restarted = {witness.workload for witness in witnesses if witness.facts.pinned and witness.proof.tries}
     warnings = [
@@ -112,16 +104,6 @@ def advise(rollout: Rollout, cluster: ClusterView, consumers: Consumers | None =
     wave_pods = sum(1 for witness in witnesses if not witness.facts.pinned and witness.is_running)
     notes = [canaries.describe_later_start(rollout.canary), *(f"warning: {warning}" for warning in warnings)]
     return Advice(list(filter(None, notes)), wave_pods, len(restarted))
-
-
-def _with_ignored_hold(consumer: Consumer, cluster: ClusterView) -> Consumer:
-    """Add the `hold=yes` that the user sees in a pod, and that a node before 0.10.0 does not report."""
-    details = cluster.pods.get(f"{consumer.namespace}/{consumer.pod}")
-    if consumer.holds or not consumer.verifies or details is None:
-        return consumer
-    if not holds(details.pod, ""):
-        return amended(consumer, holds=False)  # this is known now, so no warning has to allow for a hold
-    return replace(consumer, holds=True, not_held=NotHeld.LEVEL)
 
 
 def _describe_untried(rollout: Rollout, witnesses: Sequence[Witness]) -> list[str]:
@@ -180,13 +162,3 @@ def _find_risks(rollout: Rollout, cluster: ClusterView, restarted: set[str]) -> 
         why = rolling_update.why_all_pods_stop(kind, details.document)
         if why:
             yield workload, f"will be down until the undo if the value is wrong: {why}"
-
-
-# Released names, which raftsafe itself no longer uses.
-UPGRADE_STORE: Final = evidence.UPGRADE_STORE
-MAX_NAMES_SHOWN: Final = evidence.MAX_NAMES_SHOWN
-ADD_RESTART = ADD_RESTART_OR_UPGRADE = evidence.EXPLANATIONS[Gap.NO_RESTART]
-ADD_SIDECAR: Final = evidence.EXPLANATIONS[Gap.NO_SIDECAR]
-UPGRADE_SIDECAR: Final = evidence.EXPLANATIONS[Gap.OLD_SIDECAR]
-ADD_PERMISSION: Final = evidence.EXPLANATIONS[Gap.RESTARTS_OFF]
-ADD_PROBE: Final = evidence.EXPLANATIONS[Gap.NO_PROBE]

@@ -17,17 +17,15 @@ from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.model.api import routes
 from raftsafe.model.kube import kube_paths
 from raftsafe.terminal import output
-lazy from raftsafe.client.advice import unrequested  # slow to import
-lazy from raftsafe.control.controller.safesecrets import drift  # slow to import
-lazy from raftsafe.model.kube import pods as specs  # slow to import
+lazy from raftsafe.client.advice import unrequested
+lazy from raftsafe.control.controller.safesecrets import drift
+lazy from raftsafe.model.kube import pods as specs
 
 if TYPE_CHECKING:
     from raftsafe.client.connection import Tunnel
     from raftsafe.client.http import Client
     from raftsafe.model.api.answers import Secret, Verdict
-    from raftsafe.model.api.answers_changes import AppliedSecret
     from raftsafe.model.api.answers_cluster import Restored
-    from raftsafe.model.api.requests import Declared
 
 _TIMEOUT_SECONDS: Final = 5.0
 _GRACE_SECONDS: Final = 1.0
@@ -290,15 +288,3 @@ def _read(client: Client, name: str) -> Secret | None:
     with Tolerating("not_found"):
         return client.get(routes.GET_SECRET, name).data
     return None
-
-
-# Released names, which raftsafe itself no longer uses.
-def warn_of_applied(client: Client, declared: Iterable[Declared], applied: Iterable[AppliedSecret]) -> None:
-    """Give both warnings for the secrets that `safe apply` has changed."""
-    declared = list(declared)
-    applied = list(applied)
-    changed = {secret.name for secret in applied if secret.result != "unchanged"}
-    updated = {secret.name for secret in applied if secret.result == "updated"}
-    untried = {secret.name for secret in declared if secret.name in updated and not secret.canary}
-    warn_of_reverts(client, changed, wrote_fields=True, without_canary=untried)
-    warn_of_readers(client, {secret.name: secret.grants or () for secret in declared if secret.name in changed})

@@ -5,13 +5,11 @@ sizes in the secret's history, so it works with nodes of every release.
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from raftsafe.cli import answers
 from raftsafe.client.errors import ClientError
 from raftsafe.model.api import routes
-from raftsafe.model.api.answers_changes import Written
-from raftsafe.model.api.requests import Patch, Put
 from raftsafe.terminal import output
 
 if TYPE_CHECKING:
@@ -61,19 +59,3 @@ def warn(name: str, emptied: Emptied, action: str, rollback_to: int | None = Non
         f"warning: the .env file has no value for {', '.join(emptied.fields)}, so {action} {value} with an empty one. "
         f'If that is intended, write "" or use --allow-empty; to go back: {rollback}'
     )
-
-
-# Released names, which raftsafe itself no longer uses.
-
-
-def send[Write: (Put, Patch)](
-    client: Client, route: routes.Route[Write, Any, Written], name: str, body: Write, blank: Sequence[str]
-) -> Written:
-    """Send a put or a patch, and warn if its `blank` fields have replaced values. Raises ClientError."""
-    emptied = find(client, name, blank if body.if_version != 0 else ())
-    answer = client.send(route, name, body)
-    if emptied.fields and answer.version > 1 and not answer.undone:
-        # Without --to, a rollback needs the permission to read. During a canary, the previous version was on trial.
-        previous = None if answer.in_progress and answer.in_progress.canary else answer.version - 1
-        warn(name, emptied, "this write replaced", rollback_to=emptied.version or previous)
-    return answer

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 from raftsafe.client.advice import write
 from raftsafe.client.errors import ClientError
 from raftsafe.model.api import routes
-from raftsafe.model.api.answers import Version
 from raftsafe.model.api.answers_changes import AppliedSecret, Written
 from raftsafe.terminal import output
 
@@ -44,12 +43,3 @@ def _released_fields(client: Client, answer: Written | AppliedSecret) -> set[str
         if version.version == waiting.released:
             return {field.name for field in version.fields}
     return None
-
-
-# Released names, which raftsafe itself no longer uses.
-def note_put(client: Client, answer: Written, versions: Sequence[Version], *, canary: bool) -> None:
-    """Report the fields that a put removed. `versions` is the secret's history, newest first."""
-    fields = [{field.name for field in version.fields} for version in versions[:2]]
-    if len(fields) == 2 and (removed := sorted(fields[1] - fields[0])):
-        note_patch(client, answer, removed, canary=canary)
-        output.note(f"note: this put left out {', '.join(removed)}; to go back: safe rollback {answer.name}")

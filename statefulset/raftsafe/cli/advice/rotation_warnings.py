@@ -2,17 +2,15 @@
 
 import contextlib
 import time
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from raftsafe.cli.advice import write_warnings
 from raftsafe.client import login_risks
 from raftsafe.client.advice import setting_notes
 from raftsafe.client.errors import ClientError
 from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers import Secret
-from raftsafe.model.api.requests import Declared
-from raftsafe.model.attributes import NONE, WINDOW_KEPT, Attributes
+from raftsafe.model.attributes import NONE, Attributes
 from raftsafe.terminal import output
 
 if TYPE_CHECKING:
@@ -29,7 +27,7 @@ def warn_of_logins(client: Client, name: str, granted: Collection[str] = ()) -> 
     """Name the logins that a rotation of the stored secret will break. `granted` are the grants just added."""
     try:
         risks = client.get(routes.GET_SECRET, name, queries.GetQuery(risks=True)).data.risks
-    except ClientError:  # the change has succeeded; the user may only write, or the node is older
+    except ClientError:  # the change has succeeded, and the user may be allowed only to write
         return
     if not risks:
         return
@@ -51,16 +49,3 @@ def _note_future_pods(client: Client, name: str, granted: Collection[str]) -> No
                 f"note: a rotation of {name} ends the old login, so long-running pods of {', '.join(idle)} must "
                 f"reload it; {login_risks.POD_REMEDY}"
             )
-
-
-# Released names, which raftsafe itself no longer uses.
-def warn_with_stored(client: Client, name: str, change: Attributes) -> None:
-    stored = write_warnings.read_for_put(client, name, canary=False)
-    warn(name, change, None if stored is None or stored.deleted else stored)
-
-
-def warn_declared(client: Client, secrets: Iterable[Declared]) -> None:
-    for secret in secrets:
-        if secret.generate:
-            warn_with_stored(client, secret.name, secret.over(WINDOW_KEPT))
-            warn_of_logins(client, secret.name)

@@ -9,13 +9,13 @@ A new field that resembles no other gets no warning if a pod takes all fields, u
 import contextlib
 import functools
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec import UNSET
 
 from raftsafe.cli import options
-from raftsafe.client.advice import field_notes, setting_notes, unused_holds, write_notes
+from raftsafe.client.advice import field_notes, unused_holds
 from raftsafe.client.advice import write as advised_write
 from raftsafe.client.advice.near_misses import near_miss
 from raftsafe.client.errors import ClientError
@@ -177,19 +177,3 @@ def _warn_of_whole_restarts(name: str, consumers: Consumers, *, pause: bool = Fa
 
 def _in_time[Result](call: Callable[[], Result], otherwise: Result) -> Result:
     return BackgroundCall(call).result_by(time.monotonic() + _LOOKUP_SECONDS, otherwise)
-
-
-# Released names, which raftsafe itself no longer uses.
-def warn_of_lost_canary(stored: Secret | None, option: str) -> None:
-    output.note_each(setting_notes.about_lost_canary(stored, option))
-
-
-def warn_of_declared(client: Client, secrets: Iterable[Declared]) -> dict[str, Listing]:
-    listings = {}
-    for secret in secrets:
-        write = advised_write.Write(secret.name, secret, read_for_put(client, secret.name, canary=False))
-        output.note_each(write_notes.before(write))
-        listing = warn_of_fields(client, write.stored, write.sizes, canary=secret.canary)
-        if listing and secret.canary:
-            listings[secret.name] = listing
-    return listings

@@ -265,12 +265,3 @@ def _signing_key(text: str, mac: str, keys: Sequence[bytes]) -> bytes | None:
         if hmac.compare_digest(expected, mac):
             return key
     return None
-
-
-# Released names, which raftsafe itself no longer uses.
-def verify_lines(lines: Iterable[str], keys: Sequence[bytes] = (), *, rotated: bool = False) -> LogSummary:
-    """Parse and verify lines of text that are in order, and return the counts. Raises BrokenError."""
-    links = [parse_link(number, line, keys) for number, line in enumerate(lines, 1)]
-    summary = LogSummary(other=links.count(None))
-    verify_links(filter(None, links), summary, needs_key=bool(keys), rotated=rotated)
-    return summary

@@ -20,7 +20,7 @@ import click
 from raftsafe.cli import answers, arguments, batches, blank_fields, effects, options, parsing, printing
 from raftsafe.cli.advice import write_warnings
 from raftsafe.cli.advice.write_report import Report, writes_of
-from raftsafe.client import attributes, pattern_level
+from raftsafe.client import attributes, old_store
 from raftsafe.client.advice.write import has_added_canary
 from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import ClientError, Tolerating
@@ -29,10 +29,8 @@ from raftsafe.model.api import routes
 from raftsafe.model.api.answers_changes import AppliedSecret
 from raftsafe.model.api.requests import Declared, Nothing
 from raftsafe.model.attributes import NONE, RECIPE, WINDOW_KEPT, Attributes
-from raftsafe.model.levels import Level
-from raftsafe.sidecar.wire import names
 from raftsafe.terminal import output
-lazy from raftsafe.cli.advice import canary_notes  # slow to import, and most files have no canary
+lazy from raftsafe.cli.advice import canary_notes
 lazy from raftsafe.cli.input import apply_files
 
 if TYPE_CHECKING:
@@ -142,7 +140,7 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
     outcome = batches.ApplyOutcome()
     if secret_batches:
         with options.client(timeout) as client:
-            pattern_level.check_declared(client, secrets)
+            old_store.refuse_for_patterns(client, (each for secret in secrets for each in secret.patterns.values()))
             if any(secret.blank_fields for secret in secrets):
                 secret_batches = batches.split(
                     blank_fields.check_declared(client, secrets, preview=False, ask_store=True)
@@ -185,12 +183,12 @@ def _check_with_store(
 ) -> list[AppliedSecret] | None:
     """Run the store's checks in a dry run, and return the result that each secret would have. Raises ClientError.
 
-    Return None if the node is too old for a dry run, or if this is a preview and the user may not write.
+    Return None if this is a preview and the user may not write.
 
     `dry_run` is true if the user asked for a preview, and false if this check precedes a real apply.
     """
     try:
-        predictions = batches.predict(client, secret_batches)
+        return batches.predict(client, secret_batches)
     except ClientError as error:
         if dry_run and error.code == "forbidden":  # a preview by a read-only user, as in a pull request
             output.note(f"warning: the real run would be refused, and the store's checks were skipped: {error.message}")
@@ -198,11 +196,6 @@ def _check_with_store(
         if not dry_run:
             error.message += "; nothing was applied"
         raise
-    if predictions is None:
-        output.note(
-            "note: a node older than 0.3.0 cannot check permissions, validity windows and free space before the write"
-        )
-    return predictions
 
 
 def _show_table(outcome: batches.ApplyOutcome) -> None:
@@ -242,8 +235,7 @@ def _note_canaries(
 ) -> None:
     """Report which of the requested canaries start, and which are skipped for lack of an earlier value.
 
-    `results` has each secret's name, result, and the store's entry if there is one. Nodes before 0.3.0 do not report
-    `untried`, so a first version counts as untried too.
+    `results` has each secret's name, result, and the store's entry if there is one.
     """
     with_canary = {secret.name for secret in secrets if secret.canary}
     skipped = []
@@ -254,7 +246,7 @@ def _note_canaries(
             continue
         if entry is not None and (entry.undone or entry.nothing_to_try):
             continue
-        if entry is not None and (entry.untried or (result == "created" and entry.version == 1)):
+        if entry is not None and entry.untried:
             skipped.append(name)
         elif result == "updated":
             started.append(name)
@@ -271,10 +263,7 @@ def _note_canaries(
 def _show_preview(
     client: Client, secrets: list[Declared], predicted: list[AppliedSecret] | None, as_json: bool
 ) -> None:
-    """Print what would change in each secret. `predicted` is the result of the store's dry run, if there was one.
-
-    Without a dry run, it also names the new fields that only a store with storage format (level) 2 or later accepts.
-    """
+    """Print what would change in each secret. `predicted` is the result of the store's dry run, if there was one."""
     entries = _build_previews(client, secrets, predicted)
     report = Report(client)
     writes = writes_of(client, secrets, is_dry_run=True)
@@ -288,9 +277,6 @@ def _show_preview(
         return
     rows = [(entry.name, entry.result, _describe_preview(entry)) for entry in entries]
     printing.table(("NAME", "WOULD BE", "FIELDS"), rows)
-    new_fields = {field for entry in entries for field, change in entry.fields.items() if change == FieldChange.NEW}
-    if predicted is None and (newer_names := sorted(field for field in new_fields if not names.is_first_field(field))):
-        output.note(f"note: {', '.join(newer_names)} requires store level {Level.NAMES}; `safe status` shows the level")
     if any(
         entry.result == PERHAPS_UPDATED or FieldChange.PERHAPS_CHANGED in entry.fields.values() for entry in entries
     ):

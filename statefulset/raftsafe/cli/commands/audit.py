@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from raftsafe.cli import arguments, parsing, spellings
+from raftsafe.cli import arguments, parsing
 from raftsafe.cli.audit.verifier import Verifier
 from raftsafe.cli.commands.exposure import exposure
 from raftsafe.cli.exposure.logs import EXPORT_HINT
@@ -30,7 +30,7 @@ audit.add_command(exposure)
 @audit.command("verify", short_help="Verify that an audit log is complete and authentic.")
 @click.argument("log", type=arguments.PATH, metavar="FILE|-")
 @click.option(
-    "--audit-key", "key_files", cls=spellings.RenamedOption, old_spellings=["--key"],
+    "--audit-key", "key_files",
     multiple=True, type=arguments.PATH, metavar="PATH",
     help="File with the audit key, as `safe-node audit-key` prints it. Repeatable, for logs of several stores.",
 )  # fmt: skip

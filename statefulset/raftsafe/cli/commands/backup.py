@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 
 import click
 
-from raftsafe.cli import arguments, backup_file, options, parsing, spellings
+from raftsafe.cli import arguments, backup_file, options, parsing
 from raftsafe.cli.backup_file import Backup, disk_errors, new_file, with_progress
 from raftsafe.cli.commands.restore import restore, show_notes
 from raftsafe.client.decoding import decode, to_json
@@ -120,11 +120,11 @@ def _write_key_to_pipe(client: Client, file: Path, text: str, *, replace: bool) 
 @click.option(
     "--verify",
     "prove",
-    cls=spellings.RenamedOption,
-    old_spellings=["--prove"],
     is_flag=True,
     help="Verify the backup before giving it its final name, and record that in the store.",
 )
+# The backup CronJob of 0.11.0 says --prove, and must keep working when only its image is changed.
+@click.option("--prove", "prove", is_flag=True, hidden=True)
 @click.option(
     "--keep", type=click.IntRange(min=1), metavar="N", help="Then remove all but the newest N backups in FOLDER."
 )
@@ -201,27 +201,13 @@ def _choose_destination(file: Path | None, into: Path | None, *, prove: bool, ke
 
 
 def _download(client: Client, consume: Callable[[Iterator[bytes]], None], *, local: bool) -> bool:
-    """Stream a backup to `consume`, and return whether it may be stale. Raises ClientError.
-
-    A node older than 0.3.0 refuses the `consistency` parameter, so with --local the request is repeated without it.
-    """
-    try:
-        answer = client.download(routes.SAVE_BACKUP, consume, queries.ReadQuery(consistency=options.consistency(local)))
-    except ClientError as error:
-        if not (local and error.is_unknown_query):
-            raise
-    else:
-        if answer.stale:
-            output.note(f"warning: {answer.server} has no quorum or is lagging, so this backup may be stale")
-        elif local:
-            output.note(f"note: this is the copy on {answer.server}; it may lack the most recent changes")
-        return answer.stale
-    try:
-        return client.download(routes.SAVE_BACKUP, consume).stale
-    except ClientError as error:
-        if error.code == "no_quorum":
-            error.hint = "a node older than 0.3.0 cannot save a backup without a quorum; copy its volume instead"
-        raise
+    """Stream a backup to `consume`, and return whether it may be stale. Raises ClientError."""
+    answer = client.download(routes.SAVE_BACKUP, consume, queries.ReadQuery(consistency=options.consistency(local)))
+    if answer.stale:
+        output.note(f"warning: {answer.server} has no quorum or is lagging, so this backup may be stale")
+    elif local:
+        output.note(f"note: this is the copy on {answer.server}; it may lack the most recent changes")
+    return answer.stale
 
 
 def _reopen_from_disk(out: BinaryIO) -> Backup:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 import click
 
-from raftsafe.cli import global_options, options, parsing, spellings
+from raftsafe.cli import global_options, options, parsing
 from raftsafe.cli.in_image import refuse_in_image
 from raftsafe.client.errors import DONE, REFUSED, usage
 from raftsafe.model import shell
@@ -142,8 +142,6 @@ def chaos() -> None:
 @click.option(
     "--partition",
     "part",
-    cls=spellings.RenamedOption,
-    old_spellings=["--part"],
     is_flag=True,
     help="Partition the network between nodes instead: both ways, or one way only.",
 )

@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from raftsafe.cli import arguments, options, parsing, spellings
+from raftsafe.cli import arguments, options, parsing
 from raftsafe.cli.exposure.logs import EXPORT_HINT
 from raftsafe.cli.in_image import refuse_in_image
 from raftsafe.cli.input import times
@@ -72,8 +72,6 @@ def _parse_subject_option(_: click.Context, param: click.Parameter, text: str | 
 @click.option(
     "--node",
     "machine",
-    cls=spellings.RenamedOption,
-    old_spellings=["--machine"],
     callback=_parse_subject_option,
     metavar="NAME",
     help="Show what the pods on this Kubernetes node had.",

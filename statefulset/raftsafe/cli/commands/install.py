@@ -143,7 +143,7 @@ HELP_SECTIONS: Final = {
 @click.option(
     "--vault-json",
     is_flag=True,
-    help="Write JSON into every file that Vault's annotations request, as release 0.1.0 does. Default: only into "
+    help="Write JSON into every file that Vault's annotations request. Default: only into "
     "files named *.json; others contain `field: value` lines, as with Vault.",
 )
 @click.option(

@@ -12,10 +12,9 @@ from msgspec import UNSET
 from raftsafe.cli import options, parsing, printing
 from raftsafe.cli.commands import kms
 from raftsafe.client.decoding import to_json
-from raftsafe.client.errors import UNAVAILABLE, ClientError
+from raftsafe.client.errors import UNAVAILABLE, ClientError, old_store
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers_cluster import KeyRing, Keys
-from raftsafe.model.errors import LEVEL_TOO_LOW
 from raftsafe.terminal import output
 
 if TYPE_CHECKING:
@@ -137,24 +136,13 @@ def retire(kind: Any, timeout: float) -> None:
     have it; they erase it automatically, and running this again confirms it.
     """
     with options.client(timeout) as client:
-        try:
-            store_keys = client.send(routes.CHANGE_KEY, body=requests.KeyChange(key=kind, action="retire"))
-        except ClientError as error:
-            if error.subcode != LEVEL_TOO_LOW:
-                raise
-            output.say(f"{kind}: there is nothing to retire, because keys cannot be rotated at this store's level")
-            return
+        store_keys = client.send(routes.CHANGE_KEY, body=requests.KeyChange(key=kind, action="retire"))
     ring = _find_ring(store_keys, kind)
     if _is_first_key(ring):
         output.say(f"{kind}: {ring.id} is the only one; it was never rotated, so there is nothing to retire")
         return
     if ring.erasing is UNSET:
-        old_node = f"{store_keys.node} runs a version before 0.3.0"
-        if kind == "data":
-            message = f"the old data key is retired, but may still be in files: {old_node}, which keeps it in its log"
-            hint = "upgrade the nodes, which then erase it; run `safe keys retire data` again to confirm it"
-            raise ClientError(message, code="unavailable", exit_code=UNAVAILABLE, hint=hint)
-        output.note(f"{old_node}, which does not wait for the other nodes: they drop the key within seconds")
+        raise old_store()  # it cannot confirm that the key has left its files
     output.say(f"{kind}: {ring.id} is the only one")
     if kind != "data":
         older = "; older backups can be decrypted only with the recovery key" if kind == "root" else ""

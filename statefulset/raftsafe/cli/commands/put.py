@@ -22,7 +22,7 @@ from raftsafe.cli.input.fields import (
     describe_sizes,
     source_options,
 )
-from raftsafe.client import attributes, pattern_level
+from raftsafe.client import attributes, old_store
 from raftsafe.client.advice.write import Write
 from raftsafe.client.errors import REFUSED, ClientError, Tolerating, usage
 from raftsafe.model.api import requests, routes
@@ -31,7 +31,7 @@ from raftsafe.model.api.answers_changes import Written
 from raftsafe.model.attributes import Attributes
 from raftsafe.sidecar.wire import names
 from raftsafe.terminal import output
-lazy from raftsafe.cli.advice import canary_notes  # slow to import, and only a canary needs it
+lazy from raftsafe.cli.advice import canary_notes
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -89,39 +89,16 @@ def _will_be_tried(stored: Secret | None, change: Attributes, *, canary: bool, n
     return stored is not None and bool(change.over(stored).always_canary) and not no_canary
 
 
-def _send[Body: (requests.Put, requests.Patch)](
-    client: Client, route: routes.Route[Body, Any, Written], name: str, body: Body
-) -> Written:
-    """Send a write. A node that does not know `no_canary` has no secret that needs it, and an emergency cannot wait."""
-    try:
-        return client.send(route, name, body)
-    except ClientError as error:
-        if not (body.no_canary and error.is_unknown_key):
-            raise
-    return client.send(route, name, replace(body, no_canary=False))
-
-
 def _note_canary(client: Client, report: Report, write: Write, answer: Written, *, with_plan: bool) -> None:
-    """Report how the canary of a write proceeds, or that it was skipped because the secret was new or deleted.
-
-    Nodes before 0.3.0 do not report `untried`, so that is also inferred from the version and the secret.
-    """
+    """Report how the canary of a write proceeds, or that it was skipped because the secret was new or deleted."""
     name = write.name
     if answer.nothing_to_try:
         output.note(f"note: no canary: the value of {name} is the same as before, so there is nothing to try")
-    elif answer.untried or answer.version == 1 or _was_revived_untried(client, write):
+    elif answer.untried:
         answers.note_canary_skipped(name)
     else:
         consumers = write_warnings.consumers_after(report.listings.get(name), write.request, write.grants)
         canary_notes.note_put(client, name, with_plan=with_plan, consumers=consumers, version=answer.version)
-
-
-def _was_revived_untried(client: Client, write: Write) -> bool:
-    """Return whether the write has brought a deleted secret back, and the store has started no canary for it."""
-    if write.stored is None or not write.stored.deleted:
-        return False
-    revived = write_warnings.read_for_put(client, write.name, canary=False)
-    return revived is not None and revived.canary is None
 
 
 @click.command("put", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
@@ -208,10 +185,10 @@ def put(
         no_canary=no_canary,
         **attributes.with_patterns(change, values.patterns, canary).given(),
     )
-    pattern_level.check(client, name, body.patterns)
+    old_store.refuse_for_patterns(client, body.patterns.values())
     write = Write(name, body, read_once(), values.given_patterns, allows_empty=sources["allow_empty"])
     report.before([write])
-    answer = _send(client, routes.PUT_SECRET, name, body)
+    answer = client.send(routes.PUT_SECRET, name, body)
     times.note_resolved(name)
     report.after([(write, answer)])
     values.show(answer, f"{effects.describe_outcome(answer)} ({values.summary})", as_json)
@@ -285,11 +262,11 @@ def patch(
 
     body = _build_patch(values, remove, if_version, change, canary=canary, pause=pause)
     body = replace(body, no_canary=no_canary)
-    pattern_level.check(client, name, body.patterns)
+    old_store.refuse_for_patterns(client, body.patterns.values())
     generated = values.given_patterns if values else {}
     write = Write(name, body, stored, generated, allows_empty=sources["allow_empty"])
     report.before([write])
-    answer = _send(client, routes.PATCH_SECRET, name, body)
+    answer = client.send(routes.PATCH_SECRET, name, body)
     times.note_resolved(name)
     report.after([(write, answer)])
     text = f"{effects.describe_outcome(answer)} ({_describe_patch(values, remove, change)})"

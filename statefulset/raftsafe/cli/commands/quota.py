@@ -121,7 +121,7 @@ def _target_namespace(namespace: str | None, default: bool) -> str:
 
 def _send_change(change: requests.QuotaChange, as_json: bool, timeout: float) -> None:
     """Send the change, print the resulting limits, and warn if the namespace already exceeds one."""
-    with options.client(timeout) as client, quotas.explain_missing_route():
+    with options.client(timeout) as client:
         updated = client.send(routes.SET_QUOTA, body=change)
     subject = "default" if updated.namespace == DEFAULT else f"namespace {updated.namespace}"
     answers.show(updated, as_json, f"{subject}: {_describe_limits(updated)}")

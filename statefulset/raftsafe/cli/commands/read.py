@@ -17,8 +17,8 @@ from raftsafe.client.errors import ClientError, usage
 from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.terminal import hints, output
-lazy from raftsafe.cli.input import kubernetes  # slow to import
-lazy from raftsafe.cli.usage import unused as unused_secrets  # slow to import
+lazy from raftsafe.cli.input import kubernetes
+lazy from raftsafe.cli.usage import unused as unused_secrets
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client

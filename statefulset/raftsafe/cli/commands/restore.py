@@ -18,16 +18,13 @@ from msgspec import UNSET, structs
 from raftsafe.cli import arguments, backup_file, options, parsing
 from raftsafe.cli.advice import cluster_notes
 from raftsafe.client import attributes
-from raftsafe.client.decoding import amended, to_json
-from raftsafe.client.errors import REFUSED, ClientError
-from raftsafe.install.installation import RECOVERY_KEY
+from raftsafe.client.decoding import to_json
+from raftsafe.client.errors import REFUSED, ClientError, old_store
 from raftsafe.model import quota
 from raftsafe.model.api import routes
 from raftsafe.model.api.answers_cluster import Contents, RestoreChange, Restored
 from raftsafe.model.api.queries import RestoreQuery
 from raftsafe.model.attributes import NONE
-from raftsafe.model.basic import MAX_INT
-from raftsafe.model.levels import Level
 from raftsafe.terminal import output
 from raftsafe.version import DOCS
 lazy from raftsafe.cli import recovery
@@ -117,15 +114,17 @@ def restore(
         output.say_json({"file": str(file), **to_json(result), "replace": replace})
     elif not dry_run:
         output.advise(format_report(str(file), result, replace))
-    if key_note := describe_recovery_key(result):
-        output.note(key_note)
+    output.note(describe_recovery_key(result))
     if result.skipped:
         raise _skipped_error(result)
 
 
 def _plan(client: Client, backup: Backup, query: RestoreQuery) -> Restored:
     """Verify the backup, and return what a restore would do."""
-    return client.upload(routes.RESTORE, backup.upload(), structs.replace(query, dry_run=True))
+    plan = client.upload(routes.RESTORE, backup.upload(), structs.replace(query, dry_run=True))
+    if plan.recovery_keys_in_use is UNSET:
+        raise old_store()
+    return plan
 
 
 def _show_plan(file: Path, plan: Restored, replace: bool, as_json: bool) -> None:
@@ -137,7 +136,7 @@ def _show_plan(file: Path, plan: Restored, replace: bool, as_json: bool) -> None
 
 
 def _warn_of_shared(result: Restored) -> None:
-    """Name the secrets that this store and the backup's would both change. A node older than 0.7.0 reports none."""
+    """Name the secrets that this store and the backup's would both change."""
     if (shared := result.shared) is UNSET:
         return
     lines = ["warning: if the other store, which saved this backup, still runs, only one of the two may change a login"]
@@ -152,13 +151,8 @@ def _warn_of_shared(result: Restored) -> None:
 
 
 def _verify(client: Client, backup: Backup, query: RestoreQuery) -> Restored:
-    """Verify the backup without planning the restore, which takes much longer. A node older than 0.4.0 does both."""
-    try:
-        return client.upload(routes.RESTORE, backup.upload(), structs.replace(query, dry_run=True, verify_only=True))
-    except ClientError as error:
-        if not error.is_unknown_query:
-            raise
-    return _plan(client, backup, query)
+    """Verify the backup without planning the restore, which takes much longer."""
+    return client.upload(routes.RESTORE, backup.upload(), structs.replace(query, dry_run=True, verify_only=True))
 
 
 def _execute_plan(client: Client, backup: Backup, query: RestoreQuery, plan: Restored) -> Restored:
@@ -168,31 +162,7 @@ def _execute_plan(client: Client, backup: Backup, query: RestoreQuery, plan: Res
 
     `as_of` tells the store when that was. With `partial`, the store lists those secrets in its response.
     """
-    query = structs.replace(query, as_of=plan.as_of)
-    if plan.undoable is not UNSET:  # a node of 0.3.0 or later
-        try:
-            return client.upload(routes.RESTORE, backup.upload(), structs.replace(query, partial=True))
-        except ClientError as error:
-            # If the node does not know `partial`, the request is repeated below without it.
-            if not error.is_unknown_query:
-                raise
-    result = client.upload(routes.RESTORE, backup.upload(), query)
-    if not query.replace:
-        return result
-    # A node older than 0.3.0 does not report what it skipped, so a second dry run shows what still differs.
-    remaining = client.upload(routes.RESTORE, backup.upload(), structs.replace(query, dry_run=True, as_of=MAX_INT))
-    skipped_names = (*remaining.restored_names, *remaining.replaced_names, *remaining.removed_names)
-    kept = tuple(name for name in result.kept_names if name not in skipped_names)
-    why = "it was modified after the restore was planned"
-    changes = tuple(RestoreChange(name=name, action="skipped", code="conflict", reason=why) for name in skipped_names)
-    return amended(
-        result,
-        skipped=len(skipped_names),
-        skipped_names=skipped_names,
-        changes=changes,
-        kept=remaining.kept,
-        kept_names=kept,
-    )
+    return client.upload(routes.RESTORE, backup.upload(), structs.replace(query, as_of=plan.as_of, partial=True))
 
 
 def _skipped_error(result: Restored) -> ClientError:
@@ -215,7 +185,6 @@ def format_report(file: str, result: Restored, replace: bool) -> str:
     """Format the result of a restore or of its dry run.
 
     A dry run names every secret. A real run names only those whose grants or attributes changed, or that were skipped.
-    Nodes older than 0.3.0 send only counts and names.
     """
     dry_run = result.dry_run
     changes = {change.name: change for change in result.changes}
@@ -303,39 +272,25 @@ def _describe_change(change: RestoreChange) -> list[str]:
 
 
 def _describe_undo(result: Restored) -> list[str]:
-    """Return the lines that explain how to undo the restore. For a dry run, warn of what could not be undone.
-
-    A store is `undoable` if its storage format (level) keeps the grants and windows that a restore replaces.
-    """
+    """Return the lines that explain how to undo the restore."""
     if result.dry_run:
-        if result.replaced and not result.undoable:
-            return [
-                f"this store is below level {Level.MARKS} and does not save the grants and windows that it replaces"
-            ]
         return []
     lines = []
-    if result.replaced and result.undoable:
+    if result.replaced:
         lines.append("to undo a replacement: safe rollback NAME --with-grants")
-    elif result.replaced:
-        lines.append("to undo a replacement, first correct its grants and window, then: safe rollback NAME")
     if result.removed:
         lines.append("to undo a deletion: safe undelete NAME")
     return lines
 
 
 def describe_recovery_key(result: Restored) -> str:
-    """Describe which recovery key decrypts later backups, and how to replace it; "" if an older node omits that.
+    """Describe which recovery key decrypts later backups, and how to replace it.
 
     The public recovery key is stored as a secret. A restore can therefore bring back a key that was stolen or lost
     since the backup, which deserves a warning.
     """
     in_use = result.recovery_keys_in_use
     restored = result.recovery_key_restored
-    if in_use is UNSET:  # a node older than 0.4.0
-        if RECOVERY_KEY not in result.restored_names:
-            return ""
-        in_use = result.recovery_keys
-        restored = True
     if not in_use:
         return "warning: the store has no recovery key, and cannot be backed up\nto create one: safe backup keygen FILE"
     keys = ", ".join(in_use)

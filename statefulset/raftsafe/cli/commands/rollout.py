@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from raftsafe.cli import answers, effects, options, parsing, prose, spellings
+from raftsafe.cli import answers, effects, options, parsing, prose
 from raftsafe.cli.advice import cluster_notes
 from raftsafe.cli.rollouts import status as status_lines
 from raftsafe.cli.rollouts.patience import DELIVERY_SECONDS, Patience
@@ -437,13 +437,7 @@ def promote(name: str, if_version: int | None, as_json: bool, timeout: float) ->
     Nothing rolls it back automatically afterwards. If it turns out to be wrong, use `safe rollback`.
     """
     with options.client(timeout) as client:
-        try:
-            answer = client.send(routes.PATCH_SECRET, name, requests.Patch(promote=True, if_version=if_version))
-        except ClientError as error:
-            if error.is_unknown_key:
-                error.message = "promoting requires nodes of 0.3.0 or later"
-                error.hint = "upgrade the store"
-            raise
+        answer = client.send(routes.PATCH_SECRET, name, requests.Patch(promote=True, if_version=if_version))
         cluster_notes.warn_of_reverts(client, [name], wrote_fields=True)
     when = "after the applier" if answer.in_progress and answer.in_progress.applier == "waiting" else "now"
     answers.show(answer, as_json, f"{name} version {answer.version} is promoted: all pods get it {when}")
@@ -453,8 +447,6 @@ def promote(name: str, if_version: int | None, as_json: bool, timeout: float) ->
 @options.secret_argument
 @click.option(
     "--reason",
-    cls=spellings.RenamedOption,
-    old_spellings=["--why"],
     metavar="TEXT",
     help="The reason, which is stored. Do not include a secret value.",
 )

@@ -11,7 +11,7 @@ from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import Written
 from raftsafe.terminal import output
-lazy from raftsafe.cli.advice import canary_notes  # slow to import, and only a canary needs it
+lazy from raftsafe.cli.advice import canary_notes
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client

@@ -6,7 +6,7 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
-from raftsafe.cli import arguments, options, parsing, spellings
+from raftsafe.cli import arguments, options, parsing
 from raftsafe.cli.advice import emptied_fields, rotation_warnings
 from raftsafe.cli.input import files, times
 from raftsafe.cli.input.fields import VALUE_SECTIONS, FieldValues, Sources, source_options
@@ -63,7 +63,7 @@ def manifest(
 
 
 class _Grant(arguments.Workload):
-    """A grant that may omit its namespace. It is written as given, because a CRD before 0.10.0 needs the namespace."""
+    """A grant that may omit its namespace. It is written as given."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
         super().convert(accounts.qualified(str(value), _ANY_NAMESPACE), param, ctx)
@@ -110,8 +110,6 @@ def _check_applier(_ctx: click.Context, _param: click.Parameter, text: str | Non
 @click.option(
     "--sealing-key",
     "key",
-    cls=spellings.RenamedOption,
-    old_spellings=["--key"],
     type=arguments.PATH,
     metavar="PATH",
     help="The store's public key. Default: request it.",
@@ -145,7 +143,7 @@ def seal_(
       safe seal payments/db --sealing-key sealing.pub --for api < password > db.yaml
       kubectl apply -f db.yaml
 
-    A service account without a namespace is in that of the SafeSecret, which needs raftsafe 0.10.0 in the cluster.
+    A service account without a namespace is in that of the SafeSecret.
 
     Values come from the same sources as for `safe put`, and are not sent anywhere. Sealing the same value twice gives
     different output. With --rotate-every or --overlap, the fields of --generate are declared instead of sealed, and the

@@ -61,9 +61,7 @@ def _describe_health(problem: str) -> str:
 
 
 def _describe_missing(receipt: Sidecar) -> list[str]:
-    """List the secrets that a sidecar requests and lacks, grouped by reason. Nodes older than 0.3.0 report no
-    reason.
-    """
+    """List the secrets that a sidecar requests and lacks, grouped by reason."""
     by_reason: dict[str, list[str]] = {}
     for name in merge.missing_secrets(receipt):
         if name not in receipt.former:

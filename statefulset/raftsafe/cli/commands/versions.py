@@ -341,15 +341,12 @@ def rollback(
 
 
 def _explain_with_grants_error(error: ClientError, name: str, target: int, replaced_by_restore: list[int]) -> None:
-    """Reword the refusal of `rollback --with-grants` if the node is too old, or a restore replaced another version.
+    """Reword the refusal of `rollback --with-grants` if a restore replaced another version.
 
     `target` is the requested version. `replaced_by_restore` lists the versions whose grants a restore saved, newest
     first.
     """
-    if error.is_unknown_key:
-        error.message = "--with-grants requires nodes of 0.3.0 or later"
-        error.hint = "upgrade the store"
-    elif error.code == "conflict" and replaced_by_restore and target not in replaced_by_restore:
+    if error.code == "conflict" and replaced_by_restore and target not in replaced_by_restore:
         newest = replaced_by_restore[0]
         error.hint = f"a restore replaced version {newest}: safe rollback {name} --to {newest} --with-grants"
 
@@ -425,8 +422,3 @@ def _restores_same_value(secret_history: History, target: int) -> bool:
     if _has_running_canary(secret_history):
         return False
     return any(version.version == target and version.repeated for version in secret_history.versions)
-
-
-# Released names, which raftsafe itself no longer uses.
-CANARY_ONLY_MARKS: Final = way_back.CANARY_ONLY_MARKS
-"""Marks of versions that never passed their canary."""

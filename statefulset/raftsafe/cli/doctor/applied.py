@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from raftsafe.kube.ownership import last_applied
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
+from raftsafe.model.kube.documents import Document
 
 IGNORED_KEYS: Final = ("apiVersion", "kind", "metadata", "status")
 """The top-level keys of an object that are not part of its desired state."""

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from raftsafe.install.installation import DELIVERY_PORT, NODE_LABELS
-from raftsafe.kube.scheduling import selects
+from raftsafe.model.kube.labels import selects
 
 NAME_LABEL: Final = "kubernetes.io/metadata.name"
 

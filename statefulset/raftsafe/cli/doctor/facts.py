@@ -13,7 +13,7 @@ from raftsafe.control.controller.replacement.facts import Member
 from raftsafe.control.controller.replacement.zones import Imbalance
 from raftsafe.model.api.answers import Canary, LoginRisks, Secret, Sidecar, Verdict
 from raftsafe.model.api.answers_cluster import Quotas, Status
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
+from raftsafe.model.kube.documents import Document
 
 
 @dataclass(frozen=True)

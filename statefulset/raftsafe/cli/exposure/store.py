@@ -88,16 +88,15 @@ class StoreLookup:
             return State.UNCHECKED
 
     def _fetch_history(self, client: Client, name: str) -> History:
-        """Fetch a history with its values compared, or without that if the user or the release cannot compare."""
+        """Fetch a history with its values compared, or without that if the user may not compare."""
         namespace = name.partition("/")[0]
         try:
             if namespace not in self._refused:
                 return client.get(routes.HISTORY, name, HistoryQuery(compare=True), patient=True).data
         except ClientError as error:
-            if error.code != "forbidden" and not error.is_unknown_query:
+            if error.code != "forbidden":
                 raise
-            needs = "release 0.3.0 on the store's nodes" if error.is_unknown_query else "permission to read them"
-            self.not_compared = f"that requires {needs}"
+            self.not_compared = "that requires permission to read them"
             self._refused.add(namespace)
         return client.get(routes.HISTORY, name, patient=True).data
 

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Final
 
 from raftsafe.cli.arguments import FIELD_NAME_RULE
-from raftsafe.client.advice import input_notes
 from raftsafe.client.errors import REFUSED, ClientError, reading, usage
 from raftsafe.sidecar.settings import saved_text
 from raftsafe.sidecar.wire import names
@@ -146,8 +145,3 @@ def from_folder(folder: Path) -> tuple[list[tuple[str, bytes]], list[str]]:
     fields = [(name, read(folder.absolute() / name, f"the input for the field {name}")) for name in included]
     skipped = len(entries) - len(included)
     return fields, [f"files skipped in the directory: {skipped}, {SKIPPED_FILES_REASON}"] if skipped else []
-
-
-# Released names, which raftsafe itself no longer uses.
-PLACEHOLDER_NOTE: Final = input_notes.PLACEHOLDER_NOTE
-is_placeholder = input_notes.is_placeholder

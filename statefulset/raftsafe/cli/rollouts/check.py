@@ -117,13 +117,7 @@ def resume(client: Client, name: str, version: int, passed: Passed) -> Written:
 def _send_resume(client: Client, name: str, version: int, passed: Passed) -> Written:
     visible = [workload for workload in passed.unchecked if not is_hidden(workload)]
     request = requests.Patch(resume=True, if_version=version, unchecked=tuple(visible[: requests.MAX_UNCHECKED]))
-    try:
-        return client.send(routes.PATCH_SECRET, name, request)
-    except ClientError as error:
-        if not error.is_unknown_key:
-            raise
-    # During an upgrade, a node of 0.9.0 may get the request although the leader has named the workloads.
-    return client.send(routes.PATCH_SECRET, name, requests.Patch(resume=True, if_version=version))
+    return client.send(routes.PATCH_SECRET, name, request)
 
 
 def undo(client: Client, name: str, version: int, failure: FailedCheck) -> NoReturn:

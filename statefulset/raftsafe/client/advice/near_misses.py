@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable
 from typing import Final
-lazy import difflib  # slow to import, and only a new name needs it
+lazy import difflib
 
 _MIN_SIMILARITY: Final = 0.8
 

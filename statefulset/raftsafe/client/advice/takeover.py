@@ -5,8 +5,7 @@ from typing import Final
 
 from raftsafe.model import shell
 from raftsafe.model.api.answers import Secret
-from raftsafe.model.api.requests import Declared
-from raftsafe.model.attributes import NONE, WINDOW_KEPT, Attributes
+from raftsafe.model.attributes import NONE, Attributes
 from raftsafe.terminal import output
 
 _MAX_NAMED: Final = 10
@@ -60,10 +59,3 @@ def describe_lone_applier(before: Secret | None, change: Attributes, grants: Seq
         f"`safe patch {name} --rotate-every never`, wait until `safe get {name}` shows `step: idle`, copy the current "
         "values, and delete the applier (docs/databases.md)"
     )
-
-
-# Released names, which raftsafe itself no longer uses.
-def describe_declared(stored: Secret | None, declared: Declared) -> tuple[str, str]:
-    """Return both descriptions for a secret of `safe apply` or a SafeSecret."""
-    change = declared.over(WINDOW_KEPT)
-    return describe_invented(stored, change, declared.patterns), describe_lone_applier(stored, change, declared.grants)

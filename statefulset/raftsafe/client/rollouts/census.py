@@ -23,7 +23,6 @@ from raftsafe.model.api import answers_consumers
 from raftsafe.model.api.answers import HIDDEN, Sidecar, Standing
 from raftsafe.model.kube import pods as specs
 from raftsafe.model.kube.cut_off import CAUSES, NO_CONNECTION
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from raftsafe.model.kube.pod import AnyPod, decode
 from raftsafe.sidecar.wire import reasons
 

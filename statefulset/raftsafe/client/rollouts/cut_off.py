@@ -7,7 +7,6 @@ from raftsafe.kube import pod_status
 from raftsafe.kube.errors import ForbiddenError
 from raftsafe.model.kube import cut_off, kube_paths
 from raftsafe.model.kube import pods as specs
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
 from raftsafe.model.kube.pod import AnyPod, decode
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ It combines what sidecars report (a `Standing`) with what Kubernetes shows (a `C
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from raftsafe.client import canaries, merge
+from raftsafe.client import canaries
 from raftsafe.client.errors import ClientError
 from raftsafe.client.merge import Rollout, full_name
 from raftsafe.client.rollouts import holds, predicted_roles, present_value, slow_probes
@@ -30,8 +30,6 @@ if TYPE_CHECKING:
 
 MAX_NAMES_SHOWN: Final = 5
 """The number of workloads that one message names."""
-OLD_STORE: Final = merge.OLD_STORE
-UPGRADE_STORE: Final = "it reads the secret only at startup, which needs store nodes of 0.4.0 or later"
 _PROBE_GAPS: Final = (Gap.NO_PROBE, Gap.PORT_PROBE)
 _FOREIGN: Final = "a workload in another namespace"
 _RESTART: Final = "`raftsafe.io/notify: restart`"
@@ -67,8 +65,6 @@ class Witness(NamedTuple):
     not_replaced: str = ""
     is_running: bool = True
     """Its sidecar is connected, and it is not known to be unready."""
-    has_old_node: bool = False
-    """It reads the secret only at startup, and its store node is too old to let such a pod try a value."""
     template_unready: bool = False
     is_unhealthy: bool = False
     """Its sidecar reports a problem with the value that it had before the canary."""
@@ -88,7 +84,7 @@ def ask_consumers(client: Client, name: str) -> Consumers:
     try:
         return client.get(routes.CONSUMERS, name).data
     except ClientError as error:
-        return Consumers(error=OLD_STORE if error.code == "not_found" else error.message)
+        return Consumers(error=error.message)
 
 
 def by_pod(consumers: Consumers) -> dict[str, Consumer]:
@@ -170,16 +166,14 @@ def _is_witness(pod: Standing, consumer: Consumer | None) -> bool:
 
 def _reporting_witness(pod: Standing, consumer: Consumer | None) -> Witness:
     facts = facts_of(pod, consumer)
-    has_old_node = pod.pinned and pod.tries_at_startup is None
     tries_anyway = pod.holds and pod.tries_at_startup
     is_unhealthy = pod.well is False and not (pod.in_canary or pod.started_on_trial or tries_anyway)
     if consumer is None:
         name = f"Pod {full_name(pod)}"
-        return Witness(pod.namespace, name, facts, has_old_node=has_old_node, is_unhealthy=is_unhealthy)
+        return Witness(pod.namespace, name, facts, is_unhealthy=is_unhealthy)
     return _listed_witness(consumer)._replace(
         facts=facts,
         is_running=consumer.ready is not False or bool(pod.held),  # a held pod is unready on purpose
-        has_old_node=has_old_node,
         template_unready=consumer.template_unready and not pod.held,
         is_unhealthy=is_unhealthy,
     )
@@ -297,7 +291,7 @@ def _describe_gap(witness: Witness, is_foreign: bool, workload_tries: bool) -> s
     if gap is Gap.NOT_REPLACED:
         why = HIDDEN_NOT_REPLACED if is_foreign else witness.not_replaced
     else:
-        why = UPGRADE_STORE if witness.has_old_node else EXPLANATIONS[gap]
+        why = EXPLANATIONS[gap]
     return f"{'may not notice a wrong value' if tries else 'will not try the value'}: {why}"
 
 

@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 from typing import Final
 
-from raftsafe.client.decoding import to_json
 from raftsafe.client.merge import Rollout, full_name
 from raftsafe.client.rollouts.predicted_roles import held_pods, workload_of
 from raftsafe.model.api.answers import Standing
@@ -21,7 +20,6 @@ _EXPLANATIONS: Final[dict[str, str]] = {
 _RELOADS: Final = "its running pods reload the value, and only a new pod is held; use `raftsafe.io/notify: restart`"
 _CANNOT_START: Final = "a canary skips it, because a new pod would wait for a secret or a file; `safe doctor` names it"
 _OLD_SIDECAR: Final = "its sidecar is older than 0.10.0; upgrade the sidecar's image, and run `kubectl rollout restart`"
-_OLD_NODE: Final = "can fail requests even if its check holds: a store node is older than 0.10.0; upgrade the store"
 _NO_PORT: Final = (
     "is neither checked nor held, because no container declares the port in `raftsafe.io/verify`; if it serves that "
     "port, add it to the container's `ports`"
@@ -58,18 +56,11 @@ def gaps(rollout: Rollout, consumers: Consumers) -> Iterator[tuple[Consumer, str
     for pod in consumers.consumers:
         if pod.leaving or pod.kind in JOB_KINDS:
             continue
-        if _may_have_unreported_hold(pod):
-            yield pod, _OLD_NODE
         if not pod.holds:
             continue
         why = _why_not_held(pod, connected.get(f"{pod.namespace}/{pod.pod}"))
         if why:
             yield pod, f"can fail requests despite the hold: {why}"
-
-
-def _may_have_unreported_hold(pod: Consumer) -> bool:
-    """A node before 0.10.0 omits `holds`, and keeps the store below the level that a hold needs."""
-    return pod.verifies and pod.pinned and "holds" not in to_json(pod)
 
 
 def _why_not_held(pod: Consumer, reported: Standing | None) -> str:

@@ -173,8 +173,6 @@ def _record_applications(
 def _facts_with_newest(pod: Standing, receipt: Sidecar | None, consumer: Consumer | None) -> PodFacts:
     """Return the facts of a pod that has the newest version. If it is pinned, it has started with that."""
     facts = evidence.facts_of(pod, consumer)
-    if not facts.notify and receipt is not None and receipt.notified:  # from a store node before 0.5.0
-        facts = facts._replace(notify="sent")
     has_started = pod.pinned or (consumer is not None and consumer.started_with_value)
     return facts._replace(started_with_value=has_started, names_secret=not pod.outside_canary)
 
@@ -293,8 +291,3 @@ def _record_notification_state(result: VersionUsage, name: str, receipt: Sidecar
     elif receipt.told < receipt.index:
         pending = "its notification or health check is pending"
         result.needed.append(f"{name} has not confirmed version {result.newest} yet: {pending}")
-
-
-# Released names, which raftsafe itself no longer uses.
-Holders = VersionUsage
-holders = usage_of

@@ -7,7 +7,7 @@ from raftsafe.client.rollouts import predicted_roles
 from raftsafe.client.rollouts.evidence import grouped
 from raftsafe.model.api.answers import HIDDEN
 from raftsafe.model.api.answers_consumers import Consumer, Consumers
-from raftsafe.model.api.evidence import NoFirstPod, NotHeld
+from raftsafe.model.api.evidence import NoFirstPod
 
 _WITHOUT_PAUSE: Final = "cannot try the value in one pod first, so a change restarts all pods"
 _HOLD_INSTEAD: Final = (
@@ -59,12 +59,3 @@ def describe(consumers: Consumers, namespace: str = "", *, pause: bool = False) 
             subject = "a workload in another namespace" if is_foreign else _name(pod)
             sentences.append((subject, f"{result}: {why}"))
     return grouped(sentences)
-
-
-# Released names, which raftsafe itself no longer uses.
-
-
-def holding(consumers: Consumers) -> set[str]:
-    """Return the workloads with `hold=yes` of which one goes before all other pods."""
-    able = (pod for pod in _restarted(consumers) if pod.holds and not pod.no_first_pod and not pod.unnamed)
-    return {_name(pod) for pod in able if pod.not_held not in (NotHeld.LEVEL, NotHeld.UNHEALTHY)}

@@ -97,8 +97,3 @@ def _finds_working_replica(host: str, port: int) -> bool:
                 if ask_readiness(stream, host) == "ok":
                     return True
     return False
-
-
-# Released names, which raftsafe itself no longer uses.
-TOKEN_REJECTED: Final = sentences.TOKEN_REJECTED
-SERVER_UNTRUSTED: Final = sentences.SERVER_UNTRUSTED

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
-from raftsafe.client import canaries, login_risks, merge, pattern_level, rotations
+from raftsafe.client import canaries, login_risks, merge, old_store, rotations
 from raftsafe.client.connection import Connection
 from raftsafe.client.errors import UNAVAILABLE, ClientError
 from raftsafe.client.http import Answer, Client
@@ -105,7 +105,7 @@ class Store:
         """Raise ClientError if the store's data format is too old for a pattern from which this secret generates
         values.
         """
-        pattern_level.check(self._client, secret.name, secret.patterns)
+        old_store.refuse_for_patterns(self._client, secret.patterns.values())
 
     def send_to[Body, Data](self, node: str, route: Route[Body, Any, Data], body: Body) -> Data:
         """Send a request to one particular node."""

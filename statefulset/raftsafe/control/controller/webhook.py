@@ -194,7 +194,7 @@ class Webhooks:
         """Reconcile this store's validating configurations, including the default one if it owns the default mutating
         one.
 
-        They only add warnings, so a failure, as with the role of an older release, must not stop the controller. It is
+        They only add warnings, so a failure must not stop the controller. It is
         logged once until the next success.
         """
         names = {webhook_name(self._namespace)} - {WEBHOOK}

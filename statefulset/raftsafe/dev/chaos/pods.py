@@ -71,7 +71,7 @@ def find(user: KubeconfigUser, namespace: str) -> StoreTarget:
     try:
         return target.read_target(namespace, statefulset, webhook)
     except TargetError as error:
-        hint = "--namespace is where the store is installed; `safe doctor` checks it"
+        hint = "--store-namespace is where the store is installed; `safe doctor` checks it"
         raise ClientError(str(error), code="not_found", exit_code=REFUSED, hint=hint) from None
 
 
@@ -189,7 +189,7 @@ class ClusterRun:
         if pod is None:
             return f"pod {WRITER} is gone"
         if reason := self._namespace.termination_reason(WRITER, pod):
-            raise _failed(reason)
+            raise _ended_at_start(reason)
         return log.failed[-1][1] if log.failed else pod_status.problem(pod) or "it has logged nothing"
 
     def _check_readers_started(self) -> str:
@@ -203,7 +203,7 @@ class ClusterRun:
             if name not in pods:
                 return f"pod {name} is gone"
             if reason := self._namespace.termination_reason(name, pods[name]):
-                raise _failed(reason)
+                raise _ended_at_start(reason)
             return f"{name}: {pod_status.problem(pods[name]) or 'its sidecar has not received all of its files'}"
         return ""
 
@@ -417,3 +417,12 @@ class ClusterRun:
 
 def _failed(message: str) -> ClientError:
     return ClientError(message, code="not_ready", exit_code=REFUSED, hint="`safe doctor` checks the installation")
+
+
+def _ended_at_start(reason: str) -> ClientError:
+    """Build the error for one of the run's pods that has terminated during the setup."""
+    if "No module named 'raftsafe" not in reason:
+        return _failed(reason)
+    message = "the store's image is of an earlier release, and lacks the programs that this `safe` runs in it"
+    hint = f"upgrade the store ({DOCS}/upgrading.md), or use the `safe` of the store's release"
+    return ClientError(message, code="not_ready", exit_code=REFUSED, hint=hint)

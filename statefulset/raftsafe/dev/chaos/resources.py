@@ -203,8 +203,3 @@ def _pod(
         "metadata": {"name": name, "labels": {LABEL: workspace.mark}},
         "spec": spec,
     }
-
-
-# Released names, which raftsafe itself no longer uses.
-
-Document = MutableDocument

@@ -7,7 +7,7 @@ from typing import Final
 from raftsafe.dev.chaos.plan import RunSettings
 from raftsafe.install.installation import NODE_LABELS, STATEFULSET, pod_names
 from raftsafe.kube import pod_status
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
+from raftsafe.model.kube.documents import Document
 
 NODE: Final = "node"
 """The name of the store's container."""

@@ -16,7 +16,7 @@ from raftsafe.model.errors import NODE_TOKEN_REJECTED
 from raftsafe.sidecar.wire import sentences
 from raftsafe.terminal import output
 
-_RENEWAL_WAIT: Final = "the kubelet renews tokens within about 10 minutes, or 50 in a store from before 0.7.0"
+_RENEWAL_WAIT: Final = "the kubelet renews tokens within about 10 minutes"
 _TOKEN_EVENT_MS: Final = 2500 * refusals.INTERVAL_SECONDS
 """An Event of a refused token counts until safe-control has twice not repeated it."""
 OPTIONAL_OBJECTS: Final = ("ClusterRole", "PodDisruptionBudget", "NetworkPolicy", VALIDATING)
@@ -166,7 +166,7 @@ def _check_validating_webhook(facts: Facts, installed: Installed, bundle: str, l
     hooks = installed.documents.get(name, {}).get("webhooks") or ()
     if any((hook.get("clientConfig") or {}).get("caBundle") != bundle for hook in hooks):
         what = f"{name} lacks the current caBundle: `kubectl apply` prints no warnings about workloads"
-        yield Finding("webhook", "warn", what, f"safe-control 0.4.0 or later sets it; {logs_hint}")
+        yield Finding("webhook", "warn", what, f"safe-control sets it; {logs_hint}")
 
 
 def rights(facts: Facts) -> Iterator[Finding]:

@@ -1,6 +1,6 @@
 """Checks the Kubernetes nodes: which are down and what happens next, and whether voters share a node or a zone.
 
-`machine` is the name of a Kubernetes node, and "machines" is the released name of the check.
+`machine` is the name of a Kubernetes node, and "machines" is the name of the check.
 
 An outage is *confirmed* once Kubernetes has marked the node NotReady. `outages.own_pods` returns the members' pods
 first, and those of safe-control second.
@@ -16,13 +16,11 @@ from raftsafe.cli.doctor.finding import Finding, Level, few, installation_check,
 from raftsafe.cli.doctor.outages import Outage
 from raftsafe.control.controller.replacement import volumes
 from raftsafe.control.controller.replacement.record import ZONES
-from raftsafe.install.installation import CONTROL, REPLACE_AFTER, REPLACEMENT, without_digest
+from raftsafe.install.installation import CONTROL, REPLACE_AFTER, REPLACEMENT
 from raftsafe.kube import pod_status
 from raftsafe.terminal import output
 from raftsafe.version import DOCS
 
-TAGS_WITHOUT_REPLACEMENT: Final = (":0.1.0", ":0.2.0")
-"""The image tags of the releases of safe-control that do not replace members."""
 _DATA_COST: Final = {
     True: ", and all data, because the volumes are local",
     None: ", and all data if the volumes are local",
@@ -121,8 +119,6 @@ def _describe_replacement(facts: Facts, installed: Installed, member: str, all_o
         return "It is unknown whether safe-control will replace it"
     # The helpers in `commands` take a workload's spec, so wrap the pod as its template.
     spec = {"template": working[0]}
-    if without_digest(str(commands.main_container(spec).get("image"))).endswith(TAGS_WITHOUT_REPLACEMENT):
-        return "This release of safe-control does not replace members"
     wait = commands.env_value(spec, "SAFE_REPLACE_AFTER") or REPLACE_AFTER
     if wait == "off":
         return f"safe-control will not replace {member}: --replace-after is off"

@@ -10,7 +10,7 @@ from typing import Any, Final
 from raftsafe.cli.doctor import applied, commands, egress
 from raftsafe.cli.doctor.facts import Facts, Installed
 from raftsafe.cli.doctor.finding import Finding, Level, few, node_statuses
-from raftsafe.install.installation import DELIVERY_PORT, PEER_PORT
+from raftsafe.install.installation import PEER_PORT
 
 NODE_POLICY: Final = "NetworkPolicy safe-node"
 """The policy that admits traffic to the store nodes. Without it, the installation's other policy denies all ingress."""
@@ -66,8 +66,3 @@ def blocking_policy(policies: Sequence[Any], pod: Any, store_namespace: str) -> 
     """
     found = egress.obstacle(policies, pod, egress.Destination(store_namespace))
     return found.policy if found and found.is_certain else ""
-
-
-# Released names, which raftsafe itself no longer uses.
-REQUIRED_EGRESS: Final = (("TCP", DELIVERY_PORT), ("UDP", 53))
-"""The protocols and ports that a sidecar must reach: a store node, and DNS to resolve its name."""

@@ -1,7 +1,6 @@
 """Reports workloads that can read more secrets than they could with the Kubernetes Secrets that they replace."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from raftsafe.cli.doctor.facts import Facts, Installed, Unknown
 from raftsafe.cli.doctor.finding import MAX_NAMED, Finding, installation_check
@@ -26,13 +25,3 @@ def readers(facts: Facts, installed: Installed) -> Iterator[Finding]:
         yield Finding("readers", "warn", what, "correct those above, and run this command again")
     if not lines:
         yield Finding("readers", "ok", "pods that replace Secrets get only the secrets that they ask for")
-
-
-# Released names, which raftsafe itself no longer uses.
-def only_in(namespace: str, facts: Facts) -> Facts:
-    """Leave out the readers of other namespaces."""
-    if isinstance(facts.installed, Unknown) or isinstance(facts.installed.readers, Unknown):
-        return facts
-    own = [reader for reader in facts.installed.readers if f"{namespace}/*" in reader.grants]
-    left_out = [(check, where) for check, where in facts.installed.left_out if check != "readers" or where == namespace]
-    return replace(facts, installed=replace(facts.installed, readers=own, left_out=left_out))

@@ -34,12 +34,12 @@ def _misgenerated(secrets: Sequence[Secret]) -> Iterator[Finding]:
     negated = [secret for secret in secrets if any(map(patterns.has_negated_set, secret.patterns.values()))]
     if wrong := [f"{secret.name} ({', '.join(secret.misgenerated)})" for secret in negated if secret.misgenerated]:
         what = f"a release before 0.4.0 generated {few(wrong)} from the characters that [^...] excludes"
-        remedy = "these values may be easy to guess: run `safe rotate NAME` for each, once all nodes run 0.4.0"
+        remedy = "these values may be easy to guess: run `safe rotate NAME` for each"
         yield Finding("rotations", "warn", what, remedy)
     if unchecked := [secret.name for secret in negated if secret.misgenerated is UNSET]:
         what = (
             f"releases before 0.4.0 misread the [^...] in a pattern of {few(unchecked)}; checking the values needs "
-            "upgraded nodes and the role raftsafe-revealer"
+            "the role raftsafe-revealer"
         )
         yield Finding("rotations", "skipped", what)
 

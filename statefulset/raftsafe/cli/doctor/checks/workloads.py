@@ -11,8 +11,6 @@ from typing import Any, Final
 
 from raftsafe.cli.doctor import commands, outages
 from raftsafe.cli.doctor.checks import appliers, crashes, network, old_sidecars, restored
-from raftsafe.cli.doctor.checks.canaries import SLOW_RESTART_MS, canaries
-from raftsafe.cli.doctor.checks.safesecrets import DELETION_GRACE_MS, safesecrets
 from raftsafe.cli.doctor.facts import Facts, Installed, Unknown
 from raftsafe.cli.doctor.finding import MAX_NAMED, Finding, account_of, few, missing_secrets, namespaced_name
 from raftsafe.client import merge
@@ -29,9 +27,6 @@ from raftsafe.sidecar.wire import reasons, sentences
 from raftsafe.sidecar.wire.sentences import NotifyWords
 from raftsafe.terminal import output
 from raftsafe.version import DOCS
-
-# All but `sidecars` are defined elsewhere, and were released under this module's name.
-__all__ = ["DELETION_GRACE_MS", "SLOW_RESTART_MS", "canaries", "safesecrets", "sidecars"]
 
 DELIVERY_GRACE_MS: Final = 10_000
 """How long a delivery may take before a missing secret or version is reported."""
@@ -147,8 +142,7 @@ def _check_missing_secrets(facts: Facts, present: Sequence[Sidecar]) -> Iterator
             remedy = secret_first(name, _stored(facts), remedy)
         elif verdict.code == reasons.NOT_GRANTED:
             remedy = _grant_remedy(facts, name, workload)
-        # A node before 0.5.0 gives no code for this wait.
-        elif verdict.code in (reasons.APPLIER, "") and (secret := appliers.awaiting_first_version(facts, name)):
+        elif verdict.code == reasons.APPLIER and (secret := appliers.awaiting_first_version(facts, name)):
             why = f"it waits for the applier {secret.applier}"
             remedy = appliers.waiting_remedy(facts, secret)
         elif verdict.hint:

@@ -9,7 +9,6 @@ import copy
 import dataclasses
 import functools
 import itertools
-import os
 import ssl
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -25,7 +24,7 @@ from raftsafe.cli.doctor.gathering import secrets as gather_secrets
 from raftsafe.cli.doctor.gathering.machines import with_kubernetes_nodes
 from raftsafe.cli.doctor.gathering.pods import list_objects, list_statuses
 from raftsafe.cli.doctor.gathering.webhook import Handshakes
-from raftsafe.cli.doctor.target import Target, find_target
+from raftsafe.cli.doctor.target import Target
 from raftsafe.client import connection, merge
 from raftsafe.client.connection import ClusterOptions, Connection
 from raftsafe.client.errors import UNAVAILABLE, USAGE, ClientError
@@ -457,17 +456,3 @@ def _may(api: Api, permission: tuple[str, str, str], namespace: str) -> bool:
     if namespace and resource == "safesecrets":
         attributes["namespace"] = namespace
     return api.allowed("SelfSubjectAccessReview", {"resourceAttributes": attributes})
-
-
-# Released names, which raftsafe itself no longer uses.
-def gather(env: Mapping[str, str], uid: int, cluster: ClusterOptions, timeout: float) -> Facts:
-    """Query the store and the API server concurrently, and return the facts.
-
-    Raises ClientError for a usage error, or if neither a store node nor the API server responds.
-    """
-    return gather_from(find_target(env, uid, cluster), timeout)
-
-
-def gather_from_environment(cluster: ClusterOptions, timeout: float) -> Facts:
-    """Gather the facts with this process's environment and user ID."""
-    return gather(os.environ, os.getuid(), cluster, timeout)

@@ -270,9 +270,3 @@ def _is_newer(original: LiveSecret, copy: object) -> bool:
 def _controller_finding(name: str, controller: str) -> Finding:
     what = f"{name}: {controller} keeps writing this replaced Secret, and its changes do not reach the pods"
     return Finding("writers", "warn", what, f"remove it from {REPLACE}, or renew it in the store instead")
-
-
-# Released names, which raftsafe itself no longer uses.
-def remaining_users(scene: Scene, name: str) -> list[str]:
-    """Name the workloads and pods that still need the Kubernetes Secret of this full name."""
-    return [source.title for source, reference in remaining_references(scene) if reference.secret == name]

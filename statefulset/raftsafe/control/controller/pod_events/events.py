@@ -147,9 +147,9 @@ class PodEvents:
         """
         try:
             found = self._store.login_risks()
-        except ClientError as error:  # as from an older node
+        except ClientError as error:
             log.warning("cannot determine which logins are at risk: %s", error.message)
-            return error.code != "forbidden" and not error.is_unknown_query
+            return error.code != "forbidden"
         pods = self._pods(labelSelector=INJECTED) if any(risks.pods for risks in found.values()) else ()
         has_failed = self._write_due(self._pod_logins, login_troubles.of_pods(found, pods))
         served = {name: risks for name, risks in found.items() if name.partition("/")[0] in self._served}
@@ -178,7 +178,7 @@ class PodEvents:
         """
         try:
             return self._store.generated() if any(receipt.pinned for receipt in receipts) else []
-        except ClientError as error:  # as from an older node
+        except ClientError as error:
             log.warning("generated secrets: %s", error.message)
             return []
 

@@ -158,7 +158,3 @@ def _recent(state: _State, target: str, unavailable: dict[str, str]) -> list[str
     counted = state.long_unready()
     recent = {name: why for name, why in unavailable.items() if name not in counted}
     return [] if target in counted else quorum_proof.describe(recent)
-
-
-# Released names, which raftsafe itself no longer uses.
-DISCONNECT_SECONDS: Final = 4.0

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from raftsafe.kube import pod_status
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
+from raftsafe.model.kube.documents import Document
 
 REVISION: Final = "controller-revision-hash"
 STUCK_TIMEOUT_SECONDS: Final = 10.0

@@ -94,7 +94,7 @@ def mark_not_ready(api: Api, store: Store, namespace: str, status: Status) -> No
 def _not_ready(pod: MutableDocument) -> MutableDocument:
     """Return the patch that sets the pod's Ready condition to False.
 
-    Like the node controller, it gives no reason, whereas a kubelet always gives one. `pod_status.abandoned` relies on
+    Like the node controller, it gives no reason, whereas a kubelet always gives one. `Status.is_abandoned` relies on
     that to recognize a pod on a failed Kubernetes node.
     """
     mark = {

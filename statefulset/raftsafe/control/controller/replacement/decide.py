@@ -383,7 +383,3 @@ def _keep_clear(facts: Facts, current: Replacement) -> frozenset[str]:
     if is_placed or any(rules.needs_machine(facts, other) for other in others):
         return frozenset()
     return frozenset(other.name for other in others if other.machine)
-
-
-# Released names, which raftsafe itself no longer uses.
-CORDONED: Final = sentences.CORDONED

@@ -12,7 +12,7 @@ from raftsafe.kube import scheduling
 from raftsafe.kube.scheduling import Machine
 from raftsafe.kube.topology import PodLister
 from raftsafe.model.api.answers_cluster import Status
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
+from raftsafe.model.kube.documents import Document
 
 SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
 """The PVC annotation that names the Kubernetes node on which its volume is to be provisioned."""

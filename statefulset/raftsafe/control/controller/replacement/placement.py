@@ -14,6 +14,7 @@ from raftsafe.install.installation import STEERING_LABELS
 from raftsafe.kube import scheduling, topology
 from raftsafe.kube.scheduling import Machine, quantity
 from raftsafe.model.kube.documents import Document
+from raftsafe.model.kube.labels import selects
 
 DEFAULT_CLASS: Final = "storageclass.kubernetes.io/is-default-class"
 NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
@@ -242,7 +243,7 @@ class Placement:
                 and quantity(spec["capacity"]["storage"]) >= quantity(wanted["resources"]["requests"]["storage"])
                 and set(wanted["accessModes"]) <= set(spec["accessModes"])
                 and spec.get("volumeMode", "Filesystem") == wanted.get("volumeMode", "Filesystem")
-                and scheduling.selects(wanted.get("selector") or {}, volume["metadata"].get("labels") or {})
+                and selects(wanted.get("selector") or {}, volume["metadata"].get("labels") or {})
             )
 
         return [volume for volume in self._survey.spare() if fits(volume)]
@@ -268,7 +269,7 @@ class Placement:
         # A driver that reports no capacity is assumed to have room.
         return not capacities or any(
             capacity.get("nodeTopology") is not None
-            and scheduling.selects(capacity["nodeTopology"], machine.labels)
+            and selects(capacity["nodeTopology"], machine.labels)
             and quantity(capacity.get("maximumVolumeSize") or capacity.get("capacity")) >= size
             for capacity in capacities
         )

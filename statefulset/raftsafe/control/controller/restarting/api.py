@@ -37,7 +37,7 @@ MAX_WORKLOADS_PER_PASS: Final = 10
 _MAX_OWNERSHIP_ATTEMPTS: Final = 10
 """A restart makes the workload's controller update its status several times in a row."""
 _EVICTION_LABELS: Final = {"raftsafe.io/eviction": "true"}
-"""The admission policies of 0.7.0 require it. They apply while any store of the cluster has them."""
+"""The admission policies require it. They apply while any store of the cluster has them."""
 
 
 def may_restart(api: Api, namespace: str) -> bool:
@@ -46,7 +46,7 @@ def may_restart(api: Api, namespace: str) -> bool:
 
 
 def may_evict(api: Api, namespace: str) -> bool:
-    """Return whether the installation lets safe-control evict the pods of a namespace, as it does from 0.7.0."""
+    """Return whether the installation lets safe-control evict the pods of a namespace."""
     return api.allowed("SelfSubjectAccessReview", {"resourceAttributes": restart_rights.to_evict(namespace)})
 
 

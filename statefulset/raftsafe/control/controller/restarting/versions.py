@@ -231,10 +231,6 @@ class Versions:
             self._histories[name] = () if self._secret(name) is None else self._store.get(routes.HISTORY, name).versions
         return self._histories[name]
 
-    def is_held(self, name: str) -> bool:
-        """The released name of `awaits_applier`."""
-        return self.awaits_applier(name)
-
 
 def _started_by_choice(receipt: Sidecar) -> list[tuple[str, int]]:
     """Return the changed secrets that may skip the pause between restarts, with the versions in use.

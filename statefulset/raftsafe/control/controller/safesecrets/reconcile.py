@@ -504,12 +504,3 @@ def _with_ready_condition(
         "observedGeneration": resource["metadata"].get("generation", 0),
         "conditions": [condition, *others],
     }
-
-
-# Released names, which raftsafe itself no longer uses.
-PLURAL: Final = "safesecrets"
-RETAIN: Final = ownership.RETAIN
-
-
-def is_deleted_with_retain(resource: Resource) -> bool:
-    return is_being_deleted(resource) and ownership.is_retained(resource)

@@ -53,7 +53,6 @@ from raftsafe.model.api.answers import Secret, Version
 from raftsafe.model.errors import LEVEL_TOO_LOW
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.documents import MutableDocument
-from raftsafe.model.levels import Level
 from raftsafe.sidecar.wire import sentences
 from raftsafe.sidecar.wire.reasons import VOLUME_FULL
 
@@ -243,11 +242,7 @@ class SecretReconciler:
         name = reconcile.name_of(resource)
         with Tolerating("not_found"):
             secret = self._store.get(routes.GET_SECRET, name)
-            # Below that level, a version without a mark has not necessarily passed its canary.
-            if (
-                not reconcile.needs_marks(resource, secret.version)
-                or self._store.get(routes.STATUS).level < Level.MARKS
-            ):
+            if not reconcile.needs_marks(resource, secret.version):
                 return secret, ()
             return secret, self._store.get(routes.HISTORY, name).versions
         return None, ()
@@ -360,8 +355,3 @@ class SecretReconciler:
         if message := applier_condition.warning(resource["status"], status):
             self._warn(resource["metadata"], applier_condition.TYPE, message)
         self._write_status(resource, status)
-
-
-# Released names, which raftsafe itself no longer uses.
-WARNING: Final = sentences.WARNING
-MARKS_LEVEL: Final = Level.MARKS
