@@ -1,4 +1,4 @@
-"""Gives pods and lists to the code that reads them. It also works with release 0.6.0, for the benchmark."""
+"""Gives pods and lists to the code that reads them."""
 
 import asyncio
 import tempfile
