@@ -17,7 +17,8 @@ from raftsafe.sidecar.files.inventory import FilesUpdate, SavedState
 from raftsafe.sidecar.files.schedule import FileErrors
 from raftsafe.sidecar.files.tree import WriteError
 from raftsafe.sidecar.log import counted, first_few, log
-from raftsafe.sidecar.render.renderer import Renderer, RenderPlan, render_templates
+from raftsafe.sidecar.render.plan import RenderPlan
+from raftsafe.sidecar.render.renderer import Renderer, render_templates
 from raftsafe.sidecar.settings.environment import Settings
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names, reasons
@@ -268,7 +269,7 @@ class FileWriter:
         return self._renderer.without_largest(plan)
 
     def _warn_of_ignored_hold(self, update: FilesUpdate, app_started: bool) -> None:
-        """Report a store that cannot hold the pod. A `safe` or safe-control of an older release does not."""
+        """Report a store that cannot hold the pod. A node of 0.11.0 sends no `trials` below storage level 15."""
         is_first_set = self.files.manifest.complete and not app_started
         if self._settings.holds and is_first_set and update.trials is None:
             log("warning: hold=yes has no effect on this start: the storage level is too low; see `safe status`")

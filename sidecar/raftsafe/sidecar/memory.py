@@ -151,13 +151,3 @@ def import_traceback_lightly() -> None:
 def limit_resolver_threads() -> None:
     """Limit libuv to one resolver thread instead of four. A sidecar resolves one name at a time."""
     os.environ.setdefault("UV_THREADPOOL_SIZE", "1")
-
-
-# Released names, which raftsafe itself no longer uses.
-def swap_is_on(swaps: str = "/proc/swaps") -> bool:
-    """Return whether the Kubernetes node has swap. False if /proc/swaps is missing, as in a kernel without swap."""
-    try:
-        with open(swaps, "rb") as file:
-            return len(file.readlines()) > 1  # the first line is a header
-    except OSError:
-        return False

@@ -40,8 +40,9 @@ from raftsafe.sidecar.link.token import MIN_READ_INTERVAL_SECONDS, seconds_until
 from raftsafe.sidecar.log import FailureLog
 from raftsafe.sidecar.receipts import Receipts
 from raftsafe.sidecar.settings.environment import Settings
+from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 from raftsafe.sidecar.wire import messages as m
-from raftsafe.sidecar.wire import names, reasons, sentences
+from raftsafe.sidecar.wire import names, reasons
 from raftsafe.sidecar.wire.protocol import VERSIONS
 
 GREETING_TIMEOUT_SECONDS: Final = 5.0
@@ -273,7 +274,7 @@ class Session:
         whether a replacement pod could render its files.
         """
         self._receipts.record_report(report)
-        is_early_restart = report.notify == sentences.RESTART_DUE and not self._has_tried_write
+        is_early_restart = report.notify == RESTART_DUE and not self._has_tried_write
         return self._with_timer(now, [] if is_early_restart else self._send_receipt(now, wall_ms))
 
     def on_token_read(self, now: float, token: str, token_seconds_left: float | None) -> list[Action]:

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Set
 from dataclasses import dataclass
 from typing import Final
 
-from raftsafe.applier.mysql_text import Grant, _masked
+from raftsafe.applier.mysql_text import Grant, mask_quoted
 
 ALL: Final = "ALL PRIVILEGES"
 _GRANT_OPTION: Final = "GRANT OPTION"
@@ -48,7 +48,7 @@ def _of_line(grant: Grant) -> list[Privilege]:
     if text.startswith(_DEFAULT_ROLE):
         return [Privilege(_DEFAULT_ROLE, text.removeprefix(_DEFAULT_ROLE).strip())]
     verb, _, text = text.partition(" ")
-    at = _masked(text).find(" ON ")
+    at = mask_quoted(text).find(" ON ")
     if at < 0:
         return [Privilege(verb, role, option=grant.after) for role in _items(text)]
     names = [each for item in _items(text[:at]) for each in _by_column(item) if each != "USAGE"]
@@ -57,7 +57,7 @@ def _of_line(grant: Grant) -> list[Privilege]:
 
 def _items(text: str) -> list[str]:
     """Split at the commas that are outside names and parentheses."""
-    return [text[slice(*item.span())].strip() for item in re.finditer(r"(?:[^,(]|\([^)]*\))+", _masked(text))]
+    return [text[slice(*item.span())].strip() for item in re.finditer(r"(?:[^,(]|\([^)]*\))+", mask_quoted(text))]
 
 
 def _by_column(item: str) -> list[str]:

@@ -61,18 +61,18 @@ class Grant(NamedTuple):
         verb, _, what = self.before.rstrip().rpartition(" ")[0].partition(" ")
         if verb == "SET":
             return "GRANT UPDATE ON mysql.* TO ACCOUNT"
-        is_role = " ON " not in _masked(what)
+        is_role = " ON " not in mask_quoted(what)
         return f"GRANT {what} TO ACCOUNT WITH {'ADMIN' if is_role else 'GRANT'} OPTION"
 
 
-def _masked(text: str) -> str:
+def mask_quoted(text: str) -> str:
     """Blank out quoted text, so that a name cannot pose as a keyword."""
     return re.sub(_QUOTED, lambda match: "_" * len(match[0]), text)
 
 
 def parse_grant(line: str) -> Grant | None:
     """Return a line of SHOW GRANTS without its account and hash, or None if there is nothing to copy."""
-    masked = _masked(line)
+    masked = mask_quoted(line)
     account = re.search(r" (TO|FROM|FOR) ", masked)
     if account is None or masked.startswith(("GRANT USAGE ON *.* ", "GRANT PROXY ON ")):
         return None

@@ -46,11 +46,6 @@ class Settings:
     def kind(self) -> Kind:
         return BY_HOST_VARIABLE[self.host_variable]
 
-    # Only programs that were written against 0.7.0 use this.
-    @property
-    def is_redis(self) -> bool:
-        return self.kind is Kind.REDIS
-
 
 def from_environment(environment: Mapping[str, str]) -> Settings:
     """Raises NotAppliedError."""

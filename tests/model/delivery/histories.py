@@ -20,15 +20,13 @@ from ...unit.node.store.log import Log
 
 GRANTS = ("shop/web",)
 HISTORY = Limits().history
-OBSTACLES = ("", "applier", "no key", "old sidecar", "not renderable", "not writable")
+OBSTACLES = ("", "applier", "no key", "not renderable", "not writable")
 KEY = {"token": b"<token>"}
 PODS = {"named": ("shop/db", True), "own": ("shop/db", False), "foreign": ("other/db", False)}
 
 
 class Pod:
     """A pod with one secret, and a file that is rendered from it."""
-
-    agent, inventory_type = AGENT, Inventory
 
     def __init__(self, world, root, name, is_named):
         self.world, self.root, self.number = world, root, 0
@@ -40,7 +38,7 @@ class Pod:
 
     def start(self):
         self.writer = FileWriter(self, self.settings, lambda: 0.5)
-        self.inventory = self.inventory_type(self.settings.secrets, self.writer.recover())
+        self.inventory = Inventory(self.settings.secrets, self.writer.recover())
         self.schedule = WriteSchedule(self.inventory)
         self.receipts = Receipts(self.inventory, self.schedule)
         self.connect()
@@ -48,14 +46,13 @@ class Pod:
     def connect(self):
         have = self.inventory.start_stream_with_hello()
         former = tuple(self.inventory.kept_former_secrets())
-        hello = m.Hello((2,), "token", "web", "1", self.agent, have=have, store=self.inventory.store, former=former)
+        hello = m.Hello((3,), "token", "web", "1", AGENT, have=have, store=self.inventory.store, former=former)
         check = HelloCheck(*[None] * 8, store=lambda: self.store, inherits=lambda _: self.is_restored)
         self.inventory.record_welcome(self.store, self.is_restored)
         self.number = self.world.join(
             pod="web",
             instance="1",
-            agent=self.agent,
-            protocol=2,
+            agent=AGENT,
             want=self.settings.secrets,
             have={} if check.is_from_other_store(hello) else have,
             kept=check.kept_secrets(hello),
@@ -136,7 +133,7 @@ class History:
 
     def put(self, obstacle="", extra=(), **more):
         self.values.append(value := b"<value %d>" % len(self.values))
-        others = {"old sidecar": {".hidden": b""}, "not renderable": {"keystore": b"\xff"}}
+        others = {"not renderable": {"keystore": b"\xff"}}
         fields = others.get(obstacle, {}) | {"password": value} | dict(extra)
         content = {
             "fields": tuple((field, len(data)) for field, data in fields.items()),

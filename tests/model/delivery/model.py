@@ -136,8 +136,8 @@ class Sidecar:
             if not naive_code(one, self.identity, now) and (not self.want or name in self.want)
         }
         self.protocol = ClientProtocol()
-        self.protocol.send(m.Hello((1,), "t", self.pod, "i", ""))
-        self.protocol.receive_data(m.pack(m.Welcome(1, "n", hub.index, 2000, hub.stale)))
+        self.protocol.send(m.Hello((3,), "t", self.pod, "i", ""))
+        self.protocol.receive_data(m.pack(m.Welcome(3, "n", hub.index, 2000, hub.stale)))
         self.network: list[bytes] = []
         self.batch: dict[str, int | None] = {}
         self.named = set(self.held)

@@ -183,8 +183,8 @@ class Delivery(RuleBasedStateMachine):
 
     def check_sent(self, sidecar: Sidecar, frame: bytes) -> None:
         reader = ClientProtocol()
-        reader.send(m.Hello((1,), "t", "p", "i", ""))
-        (_, message) = reader.receive_data(m.pack(m.Welcome(1, "n", 0, 2000, False)) + frame)
+        reader.send(m.Hello((3,), "t", "p", "i", ""))
+        (_, message) = reader.receive_data(m.pack(m.Welcome(3, "n", 0, 2000, False)) + frame)
         if isinstance(message, m.Secret):
             record = naive_due(self.store.get(message.name), sidecar)
             assert naive_code(record, sidecar.identity, self.now) == "", "sent without a right to it"

@@ -47,7 +47,7 @@ async def test_a_missed_removal_of_a_key_arrives(history, write):
     assert b"<token>" not in history.check()
 
 
-@pytest.mark.parametrize("write", [*WAITS, "old sidecar", "provisional", "no grants"])
+@pytest.mark.parametrize("write", [*WAITS, "no key", "provisional", "no grants"])
 async def test_writes_to_a_recreated_store_withdraw_nothing(history, write):
     old = history.values[-1]
     history.lose_store(is_restored=False)

@@ -83,7 +83,7 @@ async def test_a_released_removal_arrives_whatever_follows_it(history, later):
     assert later not in WAITS or released in history.check()
 
 
-@pytest.mark.parametrize("obstacle", ["no key", "old sidecar", "not writable"])
+@pytest.mark.parametrize("obstacle", ["no key", "not writable"])
 async def test_a_removal_arrives_without_its_version(history, obstacle):
     value = history.put(extra=KEY | {"password.next": b"<next>"})
     history.check()

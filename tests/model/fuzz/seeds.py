@@ -14,7 +14,7 @@ CONTROL: Final = 8
 
 def hello(**more: object) -> m.Hello:
     settings: dict[str, object] = {"index": 3, "have": {"shop/db": 2, "shop/old": 1}, "want": (), "mode": "run"}
-    return m.Hello(VERSIONS, "shop/web/web-0", "web-0", "i-1", "safe-sidecar/0.1.0", **(settings | more))  # type: ignore[arg-type]
+    return m.Hello(VERSIONS, "shop/web/web-0", "web-0", "i-1", "safe-sidecar/0.11.0", **(settings | more))  # type: ignore[arg-type]
 
 
 def secret(name: str, version: int, index: int, **fields: bytes) -> m.Secret:
@@ -36,9 +36,9 @@ FROM_NODE: Final[tuple[tuple[m.Message, ...], ...]] = (
         m.Goaway("restart", 10_000),
     ),
     (m.Refused("token_expired", "the token has expired", "get another", 0),),
-    (m.Welcome(1, "safe-1", 9, 1000, True), m.Sync(9, True, True), m.Pong(1), m.Refused("unavailable", "no", "", 500)),
+    (m.Welcome(3, "safe-1", 9, 1000, True), m.Sync(9, True, True), m.Pong(1), m.Refused("unavailable", "no", "", 500)),
     (
-        m.Welcome(1, "safe-1", 9, 10, False),
+        m.Welcome(3, "safe-1", 9, 10, False),
         secret("other/db", 1, 9),
         m.Gone("shop/db", "expired"),
         m.Sync(9, False, True),
@@ -56,8 +56,8 @@ FROM_CLIENT: Final[tuple[tuple[m.Message, ...], ...]] = (
     ),
     (hello(want=("shop/db", "shop/none", "other/db"), mode="init", have={}, index=0), m.Receipt(1, {}, "", 0), m.Bye()),
     (hello(index=1 << 40), m.Bye()),
-    (m.Hello((1, 2, 9), "bad", "p", "i", ""),),
-    (m.Hello((1,), "shop/web/web-0", "web-0", "i", "old"), m.Receipt(5, {"shop/db": 2}, "", 1, None), m.Bye()),
+    (m.Hello((2, 3, 9), "bad", "p", "i", ""),),
+    (m.Hello((3,), "shop/web/web-0", "web-0", "i", "other"), m.Receipt(5, {"shop/db": 2}, "", 1), m.Bye()),
 )
 
 

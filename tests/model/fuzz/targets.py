@@ -200,7 +200,7 @@ def session(data: bytes) -> None:
             end.pass_time()
         if rng.random() < 0.05:
             end.lose()
-            end.take(m.pack(m.Welcome(1, "safe-2", end.session.index, 2000, False)))
+            end.take(m.pack(m.Welcome(3, "safe-2", end.session.index, 2000, False)))
     end.session.status(end.now)
     end._do([*end.session.stop()])
 

@@ -255,7 +255,7 @@ class SidecarLife(RuleBasedStateMachine):
         index = max(0, self.session.index + offset)
         behind = index < self.seen_index
         self.connect()
-        self.tell(m.Welcome(1, "n", index, 1000, stale), at)
+        self.tell(m.Welcome(3, "n", index, 1000, stale), at)
         assert not behind or self.stream is None, "it stays with a node that knows less than it does"
 
     @precondition(lambda self: self.alive() and self.dialling)
@@ -276,7 +276,7 @@ class SidecarLife(RuleBasedStateMachine):
     def met_one_answers(self, at, offset, stale):
         client, server = self.other
         index = max(0, self.session.index + offset)
-        [heard] = client.receive_data(server.send(m.Welcome(1, "o", index, 1000, stale)))
+        [heard] = client.receive_data(server.send(m.Welcome(3, "o", index, 1000, stale)))
         before = self.stream
         self.run(self.session.on_candidate_answer(self.now, at, heard))
         assert self.stream is before or not (stale or index < self.seen_index), "it changes for the worse"

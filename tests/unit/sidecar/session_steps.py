@@ -28,7 +28,7 @@ def made(nodes=NODES, saved=None, mode="run", **options):
 def live(session, now=0.0, index=10, heartbeat_ms=2000, stale=False, remaining=None):
     session.start(now, CHANCE)
     session.on_connected(now, ROUTE, "token", remaining)
-    session.on_message(now, CHANCE, m.Welcome(1, "safe-1", index, heartbeat_ms, stale))
+    session.on_message(now, CHANCE, m.Welcome(3, "safe-1", index, heartbeat_ms, stale))
     return session
 
 

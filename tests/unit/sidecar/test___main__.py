@@ -95,7 +95,7 @@ def test_check_imports_neither_tls_nor_an_event_loop():
 def test_stop_signal_during_startup_ends_the_process(number, mode, exit_code):
     """As process 1 of a container it would be lost otherwise; the others would end by it, and not with 0."""
     code = (
-        "import os, signal, sys, time\nfrom sidecar import memory, __main__ as program\n"
+        "import os, signal, sys, time\nfrom raftsafe.sidecar import memory, __main__ as program\n"
         f"memory.block_inspection = lambda: (os.kill(os.getpid(), signal.{number}), time.sleep(30))\n"
         "sys.exit(program.run(sys.argv[1:], {'SAFE_NODES': 'localhost:1', 'SAFE_CA_FILE': '/x', 'SAFE_TOKEN_FILE': '/x',"
         " 'SAFE_TARGET': '/proc/self'}))"

@@ -24,7 +24,7 @@ def looking():
 
 
 def welcome(index=10, stale=False, store=""):
-    return m.Welcome(2, "safe-2", index, 2000, stale, store=store)
+    return m.Welcome(3, "safe-2", index, 2000, stale, store=store)
 
 
 def test_sidecar_switches_to_a_node_with_the_majority():
@@ -92,7 +92,7 @@ def test_sidecar_returns_to_its_original_node_after_minutes():
     [look] = of(DialCandidate, session.on_timer(1000, CHANCE))
     assert look.dial.nodes == () and look.dial.suggested == (ROUTE,)
     session.on_candidate_connected(1000, ROUTE, "token", None)
-    assert of(SwitchToCandidate, session.on_candidate_answer(1000, CHANCE, m.Welcome(2, "safe-1", 10, 2000, False)))
+    assert of(SwitchToCandidate, session.on_candidate_answer(1000, CHANCE, m.Welcome(3, "safe-1", 10, 2000, False)))
     session.on_bytes_received(9000)
     assert not of(DialCandidate, session.on_timer(9000, CHANCE))
 
@@ -109,7 +109,7 @@ def test_sidecar_that_first_reaches_a_stale_node_searches_too():
     session.on_stream_lost(2, CHANCE, "x")
     session.on_timer(3, CHANCE)
     session.on_connected(3, ROUTE, "token", None)
-    session.on_message(3, CHANCE, m.Welcome(1, "safe-1", 10, 2000, True))
+    session.on_message(3, CHANCE, m.Welcome(3, "safe-1", 10, 2000, True))
     assert of(DialCandidate, session.on_timer(4.1, CHANCE))
 
 

@@ -49,7 +49,7 @@ def test_only_unmodified_file_mappings_are_released(made, released):
 
 def test_release_shrinks_the_process_and_it_keeps_working():
     code = (
-        "import ssl, uvloop\nfrom sidecar import memory\nfiles = memory.mapped_files()\n"
+        "import ssl, uvloop\nfrom raftsafe.sidecar import memory\nfiles = memory.mapped_files()\n"
         "before = memory.resident_kib()\nmemory.release(())\nheap = memory.resident_kib()\n"
         "memory.release(files)\nafter = memory.resident_kib()\n"
         "ssl.create_default_context()\nuvloop.new_event_loop().close()\nprint(before, heap, after)"
@@ -61,7 +61,7 @@ def test_release_shrinks_the_process_and_it_keeps_working():
 
 def test_block_inspection_disables_core_dumps():
     code = (
-        "import ctypes, resource\nfrom sidecar import memory\nmemory.block_inspection()\n"
+        "import ctypes, resource\nfrom raftsafe.sidecar import memory\nmemory.block_inspection()\n"
         "print(resource.getrlimit(resource.RLIMIT_CORE)[1], ctypes.CDLL(None).prctl(3, 0, 0, 0, 0))\n"
         "print(memory.resident_kib() > 0)"
     )
@@ -77,20 +77,10 @@ def test_explicit_resolver_thread_count_is_kept(monkeypatch):
     assert os.environ["UV_THREADPOOL_SIZE"] == "3"
 
 
-def test_swap_is_detected(tmp_path):
-    swaps = tmp_path / "swaps"
-    heading = "Filename\t\t\t\tType\t\tSize\t\tUsed\t\tPriority\n"
-    swaps.write_text(heading)
-    assert not memory.swap_is_on(str(swaps))
-    swaps.write_text(heading + "/dev/sda2                               partition\t8388604\t0\t-2\n")
-    assert memory.swap_is_on(str(swaps))
-    assert not memory.swap_is_on(str(tmp_path / "none"))
-
-
 def test_sidecar_warns_if_swap_is_on(tmp_path):
     code = (
-        "import sys\nfrom sidecar import memory, __main__ as program\nfrom raftsafe.sidecar.files import volume\n"
-        "from raftsafe.sidecar.settings import _swap\n_swap.SWAPS = sys.argv[1]\n_swap.CGROUP = '/nonexistent'\n"
+        "import sys\nfrom raftsafe.sidecar import memory, __main__ as program\n"
+        "from raftsafe.sidecar.settings import swap\nswap.SWAPS = sys.argv[1]\nswap.CGROUP = '/nonexistent'\n"
         "sys.exit(program.run(['run'], {'SAFE_NODES': 'localhost:1', 'SAFE_CA_FILE': '/x', 'SAFE_TOKEN_FILE': '/x',"
         " 'SAFE_TARGET': sys.argv[2]}))"
     )

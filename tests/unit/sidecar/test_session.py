@@ -55,7 +55,7 @@ def test_staged_changes_are_discarded_when_the_stream_ends():
     deliver(session, secret())
     session.on_stream_lost(5, CHANCE, "gone")
     session.on_connected(5, ROUTE, "token", None)
-    session.on_message(5, CHANCE, m.Welcome(1, "n", 10, 2000, False))
+    session.on_message(5, CHANCE, m.Welcome(3, "n", 10, 2000, False))
     [update] = of(FilesUpdate, deliver(session, sync(), now=5))
     assert update.changes == {}
 
@@ -120,7 +120,7 @@ def test_session_disconnects_from_a_node_that_is_behind():
     session = made(saved=SavedState({"a/b": 3}, {}, 50))
     session.start(0, CHANCE)
     session.on_connected(0, ROUTE, "token", None)
-    actions = session.on_message(0, CHANCE, m.Welcome(1, "safe-1", 49, 2000, False))
+    actions = session.on_message(0, CHANCE, m.Welcome(3, "safe-1", 49, 2000, False))
     assert sent(m.Bye, actions) and of(Close, actions) and of(Wait, actions)[0].seconds > 0
     assert session.status(0)["error"] == reasons.NODE_BEHIND and "recreate the pod" in session.status(0)["trouble"]
     assert session.held == {"a/b": 3}
@@ -421,7 +421,7 @@ def test_another_store_is_accepted_at_any_index_and_gets_no_former_versions():
     session.start(0, CHANCE)
     [hello] = sent(m.Hello, session.on_connected(0, ROUTE, "token", None))
     assert hello.store == "one"
-    session.on_message(0, CHANCE, m.Welcome(2, "safe-1", 4, 2000, False, "c", "two"))
+    session.on_message(0, CHANCE, m.Welcome(3, "safe-1", 4, 2000, False, "c", "two"))
     assert not sent(m.Receipt, session.on_report(0, 1, m.Report("", "", 1))), "of versions that mean nothing there"
     actions = deliver(session, secret(version=1, index=4), sync(4))
     [receipt] = sent(m.Receipt, actions)

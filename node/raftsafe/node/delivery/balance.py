@@ -44,7 +44,7 @@ class Load(NamedTuple):
 
 
 def parse_load(announced: object) -> Load | None:
-    """Return an announced load, or None if it is missing, as with nodes before 0.4.0."""
+    """Return an announced load, or None if it is missing or malformed."""
     match announced:
         case [int(streams), bool(is_current), bool(has_slow_streams), *_]:
             return Load(streams, is_current, has_slow_streams)

@@ -229,7 +229,7 @@ class Connection(asyncio.Protocol):
             if not self._owner.allowed(self, len(data)):
                 return
             if is_receipt and self.greeted:
-                self._owner.received(self, decode_receipt(data, self.protocol.version))
+                self._owner.received(self, decode_receipt(data))
                 return
             for message in self.protocol.receive_data(data):
                 self._owner.received(self, message)

@@ -1,7 +1,7 @@
 """Answers a sidecar's HELLO, which opens its stream, and TOKEN, which renews its credentials.
 
-These are the only steps of a stream that wait for anything, so each runs in a task. A HELLO is checked for protocol
-version, token and log index, in this order, each with its own deadline. Versions must never go back: a node that is
+These are the only steps of a stream that wait for anything, so each runs in a task. A HELLO is checked for token,
+protocol version and log index, in this order, each with its own deadline. Versions must never go back: a node that is
 behind the sidecar waits for its log, and then sends the sidecar elsewhere. So does a node that has applied nothing,
 because the sidecar would trust its empty set.
 
@@ -28,7 +28,7 @@ from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names, reasons
 from raftsafe.sidecar.wire.protocol import VERSIONS, negotiate
 
-log = logging.getLogger("node.delivery.server")  # the name in log lines since 0.1.0
+log = logging.getLogger("node.delivery.server")  # users search their logs for this name
 
 AHEAD_RETRY_MS: Final = 5_000
 """The retry delay for a sidecar that is ahead of every node. It waits for an operator, or for a node that has just
@@ -36,7 +36,10 @@ started.
 """
 DOUBT_SECONDS: Final = 600.0
 """For this long after its start, a node may run on a restored volume while pods are still reconnecting."""
-
+REFUSED_AGENTS: Final = tuple(f"safe-sidecar/0.{minor}." for minor in range(1, 6))
+"""These sidecars forget a GONE when the next version follows it. If they then fail to write that version, the withdrawn
+value stays in the pod. A refused sidecar keeps its files too, but the operator sees it.
+"""
 
 SETTLE_POLL_SECONDS = 0.05
 TIMEOUT_GRACE_SECONDS = 0.5
@@ -87,10 +90,15 @@ class HelloCheck:
         except TimeoutError:
             raise Retry(f"{self._node} could not fetch the token signing keys in time") from None
 
-    async def admit(self, hello: m.Hello) -> tuple[Workload, int]:
-        """Return the verified workload and the negotiated protocol version, or raise Rejected or Retry. The caller must
-        await `catch_up` before the stream begins.
-        """
+    def choose_version(self, hello: m.Hello) -> int:
+        """Return the protocol version for the stream, or raise Rejected if this node cannot serve the client."""
+        if hello.agent.startswith(REFUSED_AGENTS):
+            raise Rejected(
+                f"this sidecar is too old for {self._node}, which serves those from 0.6.0 on",
+                code=reasons.VERSION,
+                hint="recreate the pod, which keeps its files until then; if the new pod is refused too, upgrade the "
+                "installation's sidecar image",
+            )
         version = negotiate(hello.versions)
         if version is None:
             supported = ", ".join(map(str, VERSIONS))
@@ -99,7 +107,7 @@ class HelloCheck:
                 code=reasons.VERSION,
                 hint="upgrade whichever is older, nodes first",
             )
-        return await self.identify(hello.token), version
+        return version
 
     def welcome(self, hello: m.Hello, version: int, stale: bool, heartbeats_per_ping: int = 1) -> m.Welcome:
         heartbeat_ms = round(self._limits.heartbeat * heartbeats_per_ping * 1000)
@@ -229,15 +237,20 @@ class Greeter:
     async def _greet(self, connection: Connection, hello: m.Hello) -> None:
         """Verify a HELLO, wait until this node is recent enough for the sidecar, and welcome it.
 
-        A sidecar that is ahead of the whole store is refused with a long retry delay. The hub records it, so that it
-        appears in the list of pods.
+        A sidecar that is ahead of the whole store is refused with a long retry delay. The hub records it, and one that
+        is too old, so that they appear in the list of pods.
         """
-        identity, version = await self._check.admit(hello)
+        identity = await self._check.identify(hello.token)
         connection.namespace = sys.intern(identity.namespace)
         connection.serviceaccount = sys.intern(identity.serviceaccount)
         connection.pod = identity.pod or _printable(hello.pod)
         connection.expires = identity.expires
         connection.token = hello.token
+        try:
+            version = self._check.choose_version(hello)
+        except Rejected as error:
+            self._runner.record_refusal(self._subscription(connection, identity, hello), hello.index, error.code)
+            raise
         if self._check.is_ahead(hello):
             self.ahead[connection.namespace, connection.pod] = hello.index
             if len(self.ahead) > self._limits.connections:
@@ -249,9 +262,7 @@ class Greeter:
             if error.code != reasons.NODE_BEHIND:
                 raise
             self.counters["behind"] += 1
-            self._runner.record_refusal(
-                self._subscription(connection, identity, hello, version), hello.index, error.code
-            )
+            self._runner.record_refusal(self._subscription(connection, identity, hello), hello.index, error.code)
             self._refusals.unavailable(connection, error.message, error.hint, AHEAD_RETRY_MS, error.code)
         if not connection.ended:
             self._welcome(connection, identity, hello, version)
@@ -273,18 +284,18 @@ class Greeter:
         stale = self._runner.update_staleness()
         connection.prepare(self._check.welcome(hello, version, stale, connection.heartbeats_per_ping))
         self.counters["welcomed"] += 1
-        self._runner.subscribe(connection, identity, self._subscription(connection, identity, hello, version))
+        if self._check.is_from_other_store(hello):
+            self.counters["foreign"] += 1
+            log.warning("pod %s has files from another store: sending all its secrets", connection.pod)
+        self._runner.subscribe(connection, identity, self._subscription(connection, identity, hello))
         # Flush later, so that WELCOME and the first secrets can share one write.
         asyncio.get_running_loop().call_soon(connection.flush)
 
-    def _subscription(self, connection: Connection, identity: Workload, hello: m.Hello, version: int) -> Subscription:
+    def _subscription(self, connection: Connection, identity: Workload, hello: m.Hello) -> Subscription:
         """Build the hub's subscription from a HELLO. Versions from another store are ignored, so that the pod is sent
         everything.
         """
         is_from_other_store = self._check.is_from_other_store(hello)
-        if is_from_other_store:
-            self.counters["foreign"] += 1
-            log.warning("pod %s has files from another store: sending all its secrets", connection.pod)
         return Subscription(
             namespace=connection.namespace,
             serviceaccount=connection.serviceaccount,
@@ -294,7 +305,6 @@ class Greeter:
             have={} if is_from_other_store else hello.have,
             want=frozenset(hello.want),
             mode=hello.mode,
-            protocol=version,
             pinned=names.qualified(hello.pinned, connection.namespace),
             named=frozenset(hello.named),
             room=hello.room,
@@ -317,7 +327,7 @@ class Greeter:
         )
 
     def _doubtful_after_ms(self, connection: Connection, hello: m.Hello) -> int | None:
-        """Return this node's start if an older sidecar may have missed a restore of the volumes, and otherwise None.
+        """Return this node's start if a sidecar may have missed a restore of the volumes, and otherwise None.
 
         Other clients are promised that the versions in their HELLO are not sent again.
         """

@@ -18,7 +18,7 @@ from typing import Final
 from raftsafe.model.attributes import NONE
 from raftsafe.node.base.histogram import Histogram
 from raftsafe.node.crypto.decryptor import Decryptor
-from raftsafe.node.delivery import old_sidecars, policy, reused
+from raftsafe.node.delivery import policy, reused
 from raftsafe.node.delivery.indexes import GrantIndex, ValidityTimers, WideGrants
 from raftsafe.node.delivery.offers import Moment, SyncContext
 from raftsafe.node.delivery.registry import SubscriberRegistry
@@ -317,11 +317,9 @@ class Hub(SubscriberRegistry):
             subscriber.at_ms = wall_ms
             if subscriber.lost:
                 reused.update_placed(subscriber, self._source.get)
-            if receipt.report is not None and receipt.report.omitted:
+            if receipt.report.omitted:
                 subscriber.report = replace(receipt.report, omitted=self._with_shared_names(receipt.report.omitted))
             if self._planner.apply_receipt(subscriber, wall_ms):
-                self._enqueue(subscriber)
-            if subscriber.unconfirmed and old_sidecars.apply_receipt(subscriber):
                 self._enqueue(subscriber)
             if subscriber.tries_at_startup:
                 self._recheck_ignored(subscriber)

@@ -21,7 +21,7 @@ from raftsafe.node.delivery.trail import MAX_CLAIMED_VERSIONS, Trail
 from raftsafe.node.store.changes import Change, per_namespace
 from raftsafe.node.tokens.verify import Workload
 
-log = logging.getLogger("node.delivery.server")  # the name in log lines since 0.1.0
+log = logging.getLogger("node.delivery.server")  # users search their logs for this name
 
 FLOOD_CHANGES_PER_SECOND: Final = 200
 """From this rate on, a namespace's changes are delivered in one batch per tick. Otherwise its pods would write files,

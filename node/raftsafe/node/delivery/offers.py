@@ -14,17 +14,16 @@ from typing import Final
 
 from msgspec import Struct
 
-from raftsafe.node.delivery import old_sidecars, policy, reused, trials
+from raftsafe.node.delivery import policy, reused, trials
 from raftsafe.node.delivery.indexes import GrantIndex, WideGrants
 from raftsafe.node.delivery.secret_frames import FrameFailure, SecretFrames
-from raftsafe.node.delivery.subscriber import Action, DecryptionFailed, Send, Subscriber, Withdrawal, Withheld
+from raftsafe.node.delivery.subscriber import Action, DecryptionFailed, Send, Subscriber, Withheld
 from raftsafe.node.delivery.volume_budget import VolumeBudget
 from raftsafe.node.delivery.volume_planner import VolumePlanner, version_bytes
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names, reasons
-from raftsafe.sidecar.wire.protocol import carries
 
 CHECK_COST: Final = 1
 """The cost of checking one name, which is the unit of work."""
@@ -114,8 +113,6 @@ class Offers:
             return self._deny(subscriber, name, reasons.APPLIER)  # with any other reason, a restore removes the file
         if not isinstance(access, policy.Allowed):
             return self.withhold(subscriber, name, access.code)
-        if subscriber.unconfirmed and name in subscriber.unconfirmed and subscriber.unconfirmed[name].has_failed:
-            return self.withhold(subscriber, name, reasons.NOT_FOUND)
         assert due is not None and newest is not None  # a missing secret is never allowed
         if subscriber.trials and name in subscriber.trials and not trials.has_trial(subscriber, newest):
             subscriber.needs_sync = True  # a promotion sends no value, but it releases a held pod
@@ -142,9 +139,6 @@ class Offers:
             return self._deny(subscriber, name, reasons.APPLIER) if newest.needs_clearance else CHECK_COST
         if has_none_to_keep and self._is_unsafe_to_apply(subscriber, newest):
             return self._deny_version(subscriber, newest, missed, reasons.NOT_CURRENT)
-        # An older sidecar would close the stream on a field name that it does not allow.
-        if not carries(subscriber.protocol, due.fields):
-            return self._deny_version(subscriber, newest, missed, reasons.VERSION)
         return self._deliver(subscriber, due, newest, missed)
 
     def _missed_withdrawal(self, due: Record, newest: Record, pod_version: int) -> policy.Denied | None:
@@ -193,11 +187,8 @@ class Offers:
             self._add_foreign_to_batch(subscriber, volume, version_bytes(newest, pod_version), len(frame))
         if missed is not None:  # this takes effect only if the pod fails to write the new version
             self.send(subscriber, m.pack(m.Gone(name, missed.code)))
-            old_sidecars.follow(subscriber, name, Withdrawal(self._now.index))
         elif pod_version == due.version:  # a sidecar accepts the version that it has only after a removal
             self.send(subscriber, m.pack(m.Gone(name, reasons.NOT_FOUND)))
-        elif old_sidecars.is_old(subscriber) and self._keeps_removed_field(subscriber, newest):
-            old_sidecars.follow(subscriber, name, Withdrawal(self._now.index, is_whole=False))
         subscriber.record_delivery(name, due.version)
         reused.record_delivery(subscriber, name, self._now.index)
         if due.trying is not None:
@@ -247,7 +238,7 @@ class Offers:
             return CHECK_COST
         if subscriber.overflow:
             subscriber.pending_full = True  # a secret that exceeded the limit can take the free slot
-        self.send_withdrawal(subscriber, name, code)
+        self.send_gone(subscriber, name, code)
         return SEND_COST
 
     def evict(self, subscriber: Subscriber, name: str, code: str) -> None:
@@ -262,7 +253,7 @@ class Offers:
     def _secure_slot(self, subscriber: Subscriber, name: str) -> bool:
         """Try to get a new secret under the limit on a pod's number of secrets, and return whether it can be sent.
 
-        A named secret evicts one that is not named. An older sidecar counts a removed secret until the next SYNC, so
+        A named secret evicts one that is not named. A client may count a removed secret until the next SYNC, so
         that SYNC is sent first if necessary. The first set after a restore must be one batch.
         """
         in_pod = subscriber.versions
@@ -310,11 +301,6 @@ class Offers:
         return self._deny(subscriber, name, reasons.TOO_LARGE)
 
     # -- frames ----------------------------------------------------------------------------------------------------
-
-    def send_withdrawal(self, subscriber: Subscriber, name: str, code: str) -> None:
-        """Remove a value that must leave the pod even if another version follows."""
-        self.send_gone(subscriber, name, code)
-        old_sidecars.follow(subscriber, name, Withdrawal(self._now.index))
 
     def send_gone(self, subscriber: Subscriber, name: str, code: str) -> None:
         """Tell the sidecar to remove a secret. The loss of a grant is also audited."""

@@ -22,7 +22,7 @@ def pack(pods: Iterable[ServedPod]) -> bytes:
 
 
 def _unpack_lines(packed: object) -> set[str] | None:
-    """Return the lines of an announced list, or None if it is incomplete, or missing as with a node of 0.2.0.
+    """Return the lines of an announced list, or None if it is incomplete or missing.
 
     Lists are compared by their lines, because parsing them takes several times as long.
     """

@@ -19,19 +19,19 @@ _CLIENT_TIME: Final = re.compile(rb"\xa5at_ms\xcf\x00.{7}", re.DOTALL)
 _NO_TIME: Final = b"\xa5at_ms\xcf" + bytes(8)
 
 
-def decode_receipt(frame: bytes, version: int) -> m.Receipt:
-    """Decode one whole RECEIPT frame of a protocol version. Raises ProtocolError.
+def decode_receipt(frame: bytes) -> m.Receipt:
+    """Decode one whole RECEIPT frame. Raises ProtocolError.
 
     The result may be shared, so the caller must not modify it. Its `at_ms` may be 0.
     """
     if len(frame) > _MAX_CACHED_FRAME_BYTES:
-        return _decode(frame, version)
-    return _decode_cached(_CLIENT_TIME.sub(_NO_TIME, frame, count=1), version)
+        return _decode(frame)
+    return _decode_cached(_CLIENT_TIME.sub(_NO_TIME, frame, count=1))
 
 
-def _decode(frame: bytes, version: int) -> m.Receipt:
+def _decode(frame: bytes) -> m.Receipt:
     ((_, body),) = frames.FrameReader().feed(frame)
-    return m.Receipt.from_body(body, version)
+    return m.Receipt.from_body(body)
 
 
 _decode_cached: Final = functools.lru_cache(_MAX_CACHED_RECEIPTS)(_decode)

@@ -14,7 +14,6 @@ from typing import Any, Final, Protocol
 from raftsafe.model.api.answers import Sidecar
 from raftsafe.node.delivery.volume_budget import VolumeBudget
 from raftsafe.sidecar.wire import messages as m
-from raftsafe.sidecar.wire.protocol import VERSIONS
 
 DEPARTED_RETENTION_MS: Final = 600_000
 """Ten minutes: longer than a rolling restart keeps any one pod away."""
@@ -72,13 +71,12 @@ class Receipt:
     excluded: frozenset[str] = frozenset()
     """The secrets that it does not want, even if they are granted."""
     report: m.Report | None = None
-    """Further details, or None if the sidecar is too old to send them."""
+    """Further details, or None if it has only sent HELLO."""
     connected: bool = True
     stale: bool = False
     """Whether this may be out of date, because the sidecar is no longer connected to this node."""
     left: bool = False
     """Whether it sent BYE, so that no rollout waits for it."""
-    protocol: int = VERSIONS[-1]
     pinned: frozenset[str] = frozenset()
     """The secrets that its application reads only at startup."""
     volume: VolumeBudget | None = field(default=None, compare=False)
@@ -92,7 +90,7 @@ class Receipt:
     tries_at_startup: bool = False
     """Whether a new pod like this one can start with a version that is still in its canary."""
     notify_kind: str = ""
-    """How it notifies its application, or "" if it is too old to report that."""
+    """How it notifies its application, or "" if it does not report that."""
     verifies: bool = False
     """Whether it reports that it has a `verify` check."""
     trial_indexes: Mapping[str, int] | None = None
@@ -106,7 +104,7 @@ class Receipt:
 
     @property
     def known_notify_kind(self) -> str:
-        """Return `notify_kind`, or "sent" for an older sidecar that has notified its application."""
+        """Return `notify_kind`, or "sent" for a client that omits it and has notified its application."""
         return self.notify_kind or ("sent" if self.report is not None and self.report.notified else "")
 
     def departed(self, wall_ms: int, left: bool = False, like: Receipt | None = None) -> Receipt:
@@ -123,7 +121,7 @@ class Receipt:
         return parts
 
     def view(self) -> Sidecar:
-        """Convert the receipt for the admin API. Fields that the sidecar is too old to report are None."""
+        """Convert the receipt for the admin API. Fields that the sidecar has not reported are None."""
         reported: dict[str, Any] = {name: getattr(self.report, name, None) for name in REPORT_FIELDS}
         return Sidecar(
             pod=self.pod,

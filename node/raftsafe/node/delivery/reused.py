@@ -5,8 +5,8 @@ again. Only the time at which a version was written tells two versions of one nu
 The pod's version is then *lost*. It does not count as placed, and is replaced when the store's version of that number
 is meant for the pod. Until then the pod keeps it, because a version never goes back.
 
-A sidecar before 0.11.0 reports no times. It is sent the doubtful versions again, which changes no file that has the
-same content.
+A sidecar does not know the time of every version in its files. It is then sent the doubtful versions again, which
+changes no file that has the same content.
 """
 
 from collections.abc import Callable

@@ -27,9 +27,9 @@ from raftsafe.node.delivery.orphans import Orphans
 from raftsafe.node.delivery.receipts import Receipt, why_left_out
 from raftsafe.node.store.canary import Canary, admission_index
 from raftsafe.node.store.records import Record
+from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 from raftsafe.sidecar.wire import messages as m
-from raftsafe.sidecar.wire import reasons, sentences
-from raftsafe.sidecar.wire.protocol import carries
+from raftsafe.sidecar.wire import reasons
 from raftsafe.sidecar.wire.reasons import is_absence
 
 RECONNECT_GRACE_MS: Final = 120_000
@@ -241,8 +241,8 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         in_canary=admitting_canary is not None,
         well=is_healthy,
         unwell=problem,
-        # A sidecar of 0.2.0 shows it only by asking for a restart.
-        pinned=pinned or report.notify == sentences.RESTART_DUE,
+        # `pinned` is optional in HELLO, so a client may show it only by asking for a restart.
+        pinned=pinned or report.notify == RESTART_DUE,
         in_use=_in_use(due.name, receipt) if pinned else None,
         init=receipt.mode == "init",
         started_on_trial=on_trial,
@@ -287,7 +287,7 @@ def _failing_step(report: m.Report | None, is_judged: bool) -> str:
     if report is None:
         return ""
     if report.notify:
-        return sentences.NOTIFY_DETAIL + report.notify
+        return f"notify: {report.notify}"
     return f"verify: {report.unwell}" if report.unwell and report.told == 0 and not is_judged else ""
 
 
@@ -413,7 +413,7 @@ def _progress(record: Record, receipt: Receipt, stale: bool, applied: int, newes
         return (reasons.RENDER_FAILED, failed) if failed else ("", "")
     if record.name in receipt.former and receipt.connected:
         return reasons.POD_BEHIND, "it keeps the value from a former store until a restore, a put or a rotation by hand"
-    if not carries(receipt.protocol, record.fields):
+    if receipt.error == reasons.VERSION and not receipt.connected:
         return reasons.VERSION, ""
     if receipt.error in (reasons.NO_SPACE, reasons.WRITE_FAILED):
         return receipt.error, ""

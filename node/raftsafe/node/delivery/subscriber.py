@@ -16,7 +16,6 @@ from raftsafe.node.delivery.receipts import Receipt
 from raftsafe.node.delivery.volume_budget import VolumeBudget
 from raftsafe.node.store.records import Record
 from raftsafe.sidecar.wire import messages as m
-from raftsafe.sidecar.wire.protocol import VERSIONS
 
 NOTHING: Final[frozenset[str]] = frozenset()
 """An empty set that all subscribers share, because each empty set takes 216 bytes."""
@@ -42,8 +41,6 @@ class Subscription:
     """The secrets that it asks for. Empty means all that it is granted."""
     mode: str = "run"
     """"run" for a sidecar, and "init" for an init container."""
-    protocol: int = VERSIONS[-1]
-    """The negotiated protocol version."""
     pinned: frozenset[str] = frozenset()
     """The secrets that its application reads only at startup."""
     named: frozenset[str] = frozenset()
@@ -73,7 +70,7 @@ class Subscription:
     is_new: bool = False
     """Whether it has no files yet, so that its application has not started."""
     notify_kind: str = ""
-    """How it notifies its application, or "" if it is too old to report that."""
+    """How it notifies its application, or "" if it does not report that."""
     verifies: bool = False
     """Whether it reports that it has a `verify` check."""
     holds: bool = False
@@ -132,15 +129,6 @@ Action = Send | Close | Withheld | DecryptionFailed
 
 
 @dataclass(slots=True)
-class Withdrawal:
-    """The removal of a whole secret or of a field, which was sent at the log index `index`."""
-
-    index: int
-    is_whole: bool = True
-    has_failed: bool = False
-
-
-@dataclass(slots=True)
 class LostVersion:
     """A version in a pod's files that the store has lost, because its volumes were restored (reused.py)."""
 
@@ -192,7 +180,6 @@ class Subscriber:
         "placed",
         "pod",
         "pod_uid",
-        "protocol",
         "queued_bytes",
         "remaining",
         "report",
@@ -205,7 +192,6 @@ class Subscriber:
         "trials",
         "tries_at_startup",
         "unanswered_syncs",
-        "unconfirmed",
         "verifies",
         "versions",
         "volume",
@@ -229,7 +215,6 @@ class Subscriber:
         self.instance = subscription.instance
         self.agent = subscription.agent
         self.mode = subscription.mode
-        self.protocol = subscription.protocol
         self.want = subscription.want
         self.optional = subscription.optional or NOTHING
         self.excluded = subscription.excluded or NOTHING
@@ -248,8 +233,6 @@ class Subscriber:
         """The secrets whose files are still from a lost store."""
         self.inherited = frozenset(subscription.inherited) or NOTHING
         """The secrets that it had before a restore. Its first full set replaces, removes or keeps each."""
-        self.unconfirmed: dict[str, Withdrawal] | None = None
-        """The withdrawals that an older sidecar has not confirmed. Receipts change them too (old_sidecars.py)."""
         self.lost: dict[str, LostVersion] | None = None
         """The versions in HELLO that are not the store's versions of those numbers."""
         self.withdrawn: dict[str, int] | None = None
@@ -309,7 +292,7 @@ class Subscriber:
         self.at_ms = 0
         """When that receipt arrived, or 0 before the first."""
         self.report: m.Report | None = None
-        """The details in that receipt. An older sidecar sends none."""
+        """The details in that receipt, or None before the first."""
 
         # Flow control. Passes raise these, and the hub lowers them when the network or the sidecar has caught up.
         self.queued_bytes = 0
@@ -470,7 +453,6 @@ class Subscriber:
             optional=self.optional,
             excluded=self.excluded,
             report=report,
-            protocol=self.protocol,
             pinned=self.pinned,
             volume=self.volume,
             denied=dict(self.denied) if self.denied else None,
@@ -482,12 +464,3 @@ class Subscriber:
             holds=self.holds,
             trial_indexes=self.trial_indexes,
         )
-
-    @property
-    def held(self) -> dict[str, int]:
-        """The released name of `versions`."""
-        return self.versions
-
-    @held.setter
-    def held(self, versions: dict[str, int]) -> None:
-        self.versions = versions

@@ -139,7 +139,7 @@ class SubscriberSync:
             record = self._context.source.get(name)
             empty = m.Secret(name, 1 if record is None else record.version, self._now.index, {names.PLAIN_FIELD: b""})
             self._offers.send(subscriber, m.pack(empty))
-            self._offers.send_withdrawal(subscriber, name, code)
+            self._offers.send_gone(subscriber, name, code)
         if withdrawn:
             subscriber.kept = subscriber.kept.difference(withdrawn)
             subscriber.inherited = subscriber.inherited.difference(withdrawn)
@@ -195,7 +195,7 @@ class SubscriberSync:
     def _report_left_out(self, subscriber: Subscriber, left_out: m.LeftOut) -> None:
         """Tell the sidecar which foreign secrets do not fit. That message alone needs no SYNC."""
         if left_out.names and not subscriber.reported_left_out.count:
-            # The first one is also denied by name, for the audit log and for the log of an older sidecar.
+            # The first one is also denied by name, for the audit log and for a client that ignores LEFT_OUT.
             self._offers.send_denied(subscriber, left_out.names[0], reasons.LEFT_OUT)
             self.actions.append(Withheld(subscriber.id, left_out.names[0], reasons.LEFT_OUT))
         subscriber.reported_left_out = left_out

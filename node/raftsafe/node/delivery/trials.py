@@ -4,18 +4,14 @@ The sidecar holds a pod that starts with such a version, and releases it when th
 version that was undone or superseded stays listed for as long as the pod has it.
 """
 
-from raftsafe.model.levels import Level
 from raftsafe.node.delivery import policy
 from raftsafe.node.delivery.subscriber import Subscriber
 from raftsafe.node.store.records import SUPERSEDED, UNDONE, Record
 from raftsafe.node.store.store import Store
 
 
-def of(subscriber: Subscriber, store: Store) -> dict[str, int] | None:
+def of(subscriber: Subscriber, store: Store) -> dict[str, int]:
     """Return `Sync.trials` for a subscriber that holds."""
-    # Below this level, a node of 0.9.0 may lead. It takes a held pod for a disrupted one, and ignores its failure.
-    if store.level < Level.AUTHORS:
-        return None
     return {name: version for name, version in subscriber.versions.items() if has_trial(subscriber, store.get(name))}
 
 

@@ -1,6 +1,6 @@
 """Tracks how much of one pod's volume is left for foreign secrets, and which of them get that space. Pure.
 
-A sidecar states the size of its volume in HELLO. Those of 0.1.0 and 0.2.0 do not, and a volume may be shared with other
+A sidecar states the size of its volume in HELLO. Another client need not, and a volume may be shared with other
 files. So after a receipt with `no_space`, the node assumes a smaller volume, until the files fit.
 """
 
@@ -19,8 +19,8 @@ frames. A sidecar retries every 5 seconds."""
 RECOVER_AFTER_MS: Final = 300_000
 """How long a volume is assumed to be smaller than its sidecar has stated."""
 SPARE_SLOTS: Final = 32
-"""How far an older sidecar is kept below its limit on the number of secrets. It counts a removed secret until it has
-written its files, which takes a while with templates."""
+"""How far a client that states no volume size is kept below its limit on the number of secrets. It may count a removed
+secret until it has written its files, which takes a while with templates."""
 MIN_FOREIGN_BYTES: Final = 64 << 10
 """An assumed size may be far too small, so foreign secrets keep this much until that does not fit either."""
 NO_SWAP: Final[Mapping[str, int]] = {}
@@ -268,7 +268,3 @@ class VolumeBudget:
         self._assumed_bytes = 0
         self.is_outdated = True
         return True
-
-    def mark_changed(self, name: str, *, is_held: bool) -> None:
-        """The released name of `note_change`."""
-        self.note_change(name, is_in_pod=is_held)

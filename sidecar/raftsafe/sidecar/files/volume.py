@@ -16,7 +16,9 @@ from raftsafe.sidecar.files.tree import DIRECTORY_MODE, STATUS_TMP
 from raftsafe.sidecar.settings.environment import ALLOW_DISK, SettingsError
 from raftsafe.sidecar.settings.mounts import MEMORY, file_system
 from raftsafe.sidecar.settings.render_rules import ENV_PROGRAM
-from raftsafe.sidecar.wire import sentences
+
+NOT_IN_MEMORY: Final = "not in memory"
+"""`safe dev --check` looks for these words in the sidecar's log."""
 
 
 def prepare(target: str, allow_disk: bool) -> None:
@@ -29,7 +31,7 @@ def prepare(target: str, allow_disk: bool) -> None:
         kind = file_system(nearest_existing)
         if kind not in MEMORY and not allow_disk:
             raise SettingsError(
-                f"SAFE_TARGET {target} is on {kind or 'an unknown file system'}, {sentences.NOT_IN_MEMORY}:"
+                f"SAFE_TARGET {target} is on {kind or 'an unknown file system'}, {NOT_IN_MEMORY}:"
                 f" mount an emptyDir with medium: Memory, or set SAFE_ALLOW_DISK={ALLOW_DISK}"
             )
         if nearest_existing != target:

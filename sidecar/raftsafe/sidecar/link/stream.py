@@ -11,8 +11,8 @@ import ssl
 from typing import Final, Protocol, cast
 
 from raftsafe.sidecar.wire import messages as m
-from raftsafe.sidecar.wire import sentences
 from raftsafe.sidecar.wire.protocol import ClientProtocol
+from raftsafe.sidecar.wire.reasons import TIMED_OUT, UNRESOLVED
 
 MAX_CA_BYTES: Final = 1 << 20
 """How much of the CA file is read: the most that a ConfigMap can hold."""
@@ -73,17 +73,17 @@ def _create_context(pem: bytes) -> ssl.SSLContext:
 def describe_error(error: BaseException) -> str:
     """Describe why a dial or a stream failed, for the log."""
     if isinstance(error, TimeoutError):
-        return sentences.TIMED_OUT
+        return TIMED_OUT
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate was rejected: {error.verify_message}"
     if isinstance(error, ssl.SSLError):
         return f"TLS failed: {getattr(error, 'reason', None) or 'no reason given'}"
     if isinstance(error, socket.gaierror):
-        return sentences.UNRESOLVED
+        return UNRESOLVED
     if isinstance(error, OSError) and error.strerror:
         return os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror
     if isinstance(error, ConnectionAbortedError):  # raised by the event loop when the handshake times out
-        return f"its handshake {sentences.TIMED_OUT}"
+        return f"its handshake {TIMED_OUT}"
     if isinstance(error, ConnectionError):
         return "it closed the connection"
     return type(error).__name__

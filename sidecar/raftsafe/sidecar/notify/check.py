@@ -1,7 +1,5 @@
 """Checks whether the application runs and could be notified, without notifying it."""
 
-from typing import Final
-
 from raftsafe.sidecar.notify import listeners
 from raftsafe.sidecar.notify.send import Check, check_signal
 from raftsafe.sidecar.settings.notify_rule import NotifyRule, VerifyRule, parse_loopback_url
@@ -15,7 +13,3 @@ def check(rule: NotifyRule | VerifyRule, proc: str = "/proc") -> Check:
     addresses = listeners.addresses(port, proc)
     # If that is unknown, it counts as running, because rotations would otherwise wait for this pod forever.
     return Check(addresses is None or bool(addresses))
-
-
-# Released names, which raftsafe itself no longer uses.
-TCP_LISTEN: Final = listeners.TCP_LISTEN

@@ -16,7 +16,7 @@ from raftsafe.sidecar.notify.schedule import FollowUp
 from raftsafe.sidecar.notify.send import Outcome, probe, send
 from raftsafe.sidecar.settings.notify_rule import NotifyRule, VerifyRule
 from raftsafe.sidecar.settings.route import LOOPBACK, Route
-from raftsafe.sidecar.wire.sentences import NotifyWords
+from raftsafe.sidecar.wire.reasons import NotifyWords
 
 if TYPE_CHECKING:
     from raftsafe.sidecar.wire import messages as m

@@ -12,9 +12,8 @@ from dataclasses import replace
 from typing import Final
 
 from raftsafe.sidecar.settings import notify_rule
-from raftsafe.sidecar.settings.notify_rule import RESTART, NotifyRule, VerifyRule
+from raftsafe.sidecar.settings.notify_rule import RESTART, RESTART_DUE, NotifyRule, VerifyRule
 from raftsafe.sidecar.wire import messages as m
-from raftsafe.sidecar.wire import sentences
 from raftsafe.sidecar.wire.reasons import is_rejection
 
 MAX_DEBOUNCES: Final = 4
@@ -337,7 +336,7 @@ class FollowUp:
             self._end_interim_check(running, now, error)
             return before != (self.confirmed_index, self.health_error)
         # Neither an error for older files nor a pending restart is a failure of the current files.
-        self._failure = "" if self._outdated or error == sentences.RESTART_DUE else error
+        self._failure = "" if self._outdated or error == RESTART_DUE else error
         self._outdated = False
         if isinstance(running, NotificationSchedule):
             should_report = self._end_notification(running, now, error)
@@ -375,7 +374,7 @@ class FollowUp:
             self._await_result(self._attempt_index, now)
         if notification.has_failed:
             # An application that waits for a restart keeps the old values, and is as healthy as before.
-            self.health_error = "" if error == sentences.RESTART_DUE else error
+            self.health_error = "" if error == RESTART_DUE else error
             self._settled = True
             self._interim = None
         elif self.notification_due:

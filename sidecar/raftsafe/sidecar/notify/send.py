@@ -27,11 +27,9 @@ lazy import http.client
 import msgpack
 
 from raftsafe.sidecar.log import first_few
-from raftsafe.sidecar.settings.notify_rule import RESTART, NotifyRule, VerifyRule, parse_loopback_url
+from raftsafe.sidecar.settings.notify_rule import RESTART, RESTART_DUE, NotifyRule, VerifyRule, parse_loopback_url
 from raftsafe.sidecar.settings.route import LOOPBACK, Route
-from raftsafe.sidecar.wire import sentences
-from raftsafe.sidecar.wire.reasons import is_absence
-from raftsafe.sidecar.wire.sentences import NotifyWords
+from raftsafe.sidecar.wire.reasons import NotifyWords, is_absence
 lazy from raftsafe.sidecar import child_process  # imported here, so that the child process does not load asyncio
 lazy from raftsafe.sidecar.notify import http as http_client
 
@@ -73,7 +71,7 @@ async def send(rule: NotifyRule | VerifyRule, retried_error: str = "") -> str:
         return send_signal(rule.what, rule.target)
     if rule.kind == RESTART:
         # The sidecar cannot restart its pod. It reports this text, and safe-control then replaces the pod.
-        return sentences.RESTART_DUE
+        return RESTART_DUE
     return (await probe(rule)).error
 
 
@@ -301,7 +299,7 @@ def _is_only_process(proc: str) -> bool:
 # -- an HTTP request, in a process of its own -------------------------------------------------------------------------
 
 
-def _request(method: str, url: str, seconds: float, route: Route = LOOPBACK) -> Outcome:
+def http_request(method: str, url: str, seconds: float, route: Route = LOOPBACK) -> Outcome:
     hosts, port, path = parse_loopback_url(url)
     if route.address:
         hosts = (route.address,)
@@ -340,18 +338,9 @@ def _describe(method: str, url: str, route: Route) -> str:
 def main() -> None:
     """Send the HTTP request that stdin describes, and write the result to stdout."""
     method, url, seconds, *route = msgpack.unpackb(sys.stdin.buffer.read(), use_list=False)
-    sys.stdout.buffer.write(msgpack.packb(_request(method, url, seconds, Route(*route))))
+    sys.stdout.buffer.write(msgpack.packb(http_request(method, url, seconds, Route(*route))))
     sys.stdout.buffer.flush()
 
 
 if __name__ == "__main__":
     main()
-
-
-# Released names, which raftsafe itself no longer uses.
-def http_request(method: str, url: str, seconds: float) -> str:
-    """Send one request, and return "" for a 2xx response, or the error. `localhost` means 127.0.0.1, then ::1.
-
-    Raises ValueError for a URL that is not a loopback address.
-    """
-    return _request(method, url, seconds).error

@@ -23,8 +23,8 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from raftsafe.sidecar.settings import keys as key_names
-from raftsafe.sidecar.settings.render_rules import ALL_FIELDS, ENVIRON, MAX_VARIABLE_BYTES, RenderRule
-from raftsafe.sidecar.wire import names, sentences
+from raftsafe.sidecar.settings.render_rules import ALL_FIELDS, ENVIRON, MAX_VARIABLE_BYTES, NOT_IN_PLACE, RenderRule
+from raftsafe.sidecar.wire import names
 
 MAX_RENDERED_BYTES: Final = 1 << 20
 """The limit for one rendered file, the same as for one secret. It is below Linux's limit for all variables of a
@@ -89,7 +89,7 @@ def needed_secrets(
             raise RemovedSecretError(rule.title, name)
     for name in wanted:
         if name not in available:
-            raise RenderError(f"{rule.title}: {name} {sentences.NOT_IN_PLACE}")
+            raise RenderError(f"{rule.title}: {name} {NOT_IN_PLACE}")
     return list(dict.fromkeys(wanted))
 
 

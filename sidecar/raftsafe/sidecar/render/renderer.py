@@ -32,8 +32,7 @@ from raftsafe.sidecar.files.manifest import RAW, paths_collide
 from raftsafe.sidecar.files.room import VolumeCapacity
 from raftsafe.sidecar.render import foreign, formats
 from raftsafe.sidecar.render.formats import RemovedSecretError, RenderError
-from raftsafe.sidecar.render.plan import OUTDATED_CHECKSUM as OUTDATED_CHECKSUM  # noqa: PLC0414  # it is released here
-from raftsafe.sidecar.render.plan import RenderPlan as RenderPlan  # noqa: PLC0414  # it is released here
+from raftsafe.sidecar.render.plan import OUTDATED_CHECKSUM, RenderPlan
 from raftsafe.sidecar.settings.render_rules import ENVIRON, MAX_TEMPLATE_CHARACTERS, REPLACED, TEMPLATE, RenderRule
 from raftsafe.sidecar.settings.replacement import Volume
 from raftsafe.sidecar.wire.messages import Secret

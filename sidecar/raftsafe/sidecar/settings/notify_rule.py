@@ -18,7 +18,6 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from raftsafe.sidecar.settings import duration, route
-from raftsafe.sidecar.wire import sentences
 
 SIGNALS: Final = ("HUP", "INT", "QUIT", "TERM", "USR1", "USR2", "WINCH", "ALRM")
 METHODS: Final = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE")
@@ -32,6 +31,8 @@ _NOTIFY_RANGES_SECONDS: Final[Mapping[str, tuple[float, float]]] = {
 }
 """The lowest and highest value of each SAFE_NOTIFY option that is a duration."""
 RESTART: Final = "restart"
+RESTART_DUE: Final = "it has to be restarted"
+"""The whole error of a notification until the pod is replaced. The node and safe-control look for it in receipts."""
 
 
 class NotifyRule(NamedTuple):
@@ -237,7 +238,3 @@ def _parse_verify_option(word: str) -> tuple[str, float]:
         known = "within=SECONDS, delay=SECONDS, timeout=SECONDS, header=NAME:VALUE or hold=yes"
         raise ValueError(f"{word[:40]!r} is not {known}")
     return key, seconds(key, value, *_VERIFY_RANGES_SECONDS[key])
-
-
-# Released names, which raftsafe itself no longer uses.
-RESTART_DUE: Final = sentences.RESTART_DUE

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 from raftsafe.sidecar.settings import replacement
 from raftsafe.sidecar.settings.replacement import Replacement, Variables, Volume
-from raftsafe.sidecar.wire import names, sentences
+from raftsafe.sidecar.wire import names
 
 TEMPLATE: Final = "template"
 FORMATS: Final = ("env", "docker-env", "json", "yaml", "properties", TEMPLATE)
@@ -39,6 +39,8 @@ CONFIG_MAPS: Final = "/run/raftsafe/configmaps"
 """The template `configmap/NAME:KEY` is the file NAME/KEY in this directory, which the webhook mounts."""
 _PATH_COMPONENT: Final = re.compile(r"\.?[A-Za-z0-9_-][A-Za-z0-9._-]{0,99}")
 _KEYS: Final = frozenset({"path", "format", "secrets", "template", "template_file", "base64", "mode"})
+NOT_IN_PLACE: Final = "is not in place"
+"""Follows a missing secret's name in a render error. `safe doctor` looks for it in receipts."""
 
 
 class Variable(NamedTuple):
@@ -321,7 +323,3 @@ def _replacement_rule(path: str, part: Volume | Variables) -> RenderRule:
     if not secrets:
         raise ValueError(f"{path} has no secret")
     return RenderRule(path, REPLACED, secrets, mode=0o400, replaces=part)
-
-
-# Released names, which raftsafe itself no longer uses.
-NOT_IN_PLACE: Final = sentences.NOT_IN_PLACE

@@ -1,6 +1,6 @@
 """Converts a message to and from the body of its frame, using only the declaration of its fields.
 
-A field is declared as `Annotated[type, check]`, with OPTIONAL or OMIT_EMPTY added if older peers do not send it. Its
+A field is declared as `Annotated[type, check]`, with OPTIONAL or OMIT_EMPTY added if a peer may omit it. Its
 name is its key in the body. A check takes the key and the received value, and returns the value for the field. Its
 ProtocolError names the key and the rule, never the value.
 """

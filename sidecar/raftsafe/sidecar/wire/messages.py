@@ -6,7 +6,6 @@ wire, and cannot be renamed.
 The *client* is a sidecar.
 """
 
-# No `from __future__ import annotations` here: the codec reads the annotations at run time.
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Annotated, Any, ClassVar, Final, Self
@@ -76,7 +75,7 @@ class Hello(Declared):
     tries_at_startup: Annotated[Flag, OMIT_EMPTY] = False
     """The pod is replaced if it starts with a version on trial and that version is undone."""
     notify_kind: Annotated[Word, OMIT_EMPTY] = ""
-    """How the application is notified: none, signal, http or restart. Empty from an older sidecar."""
+    """How the application is notified: none, signal, http or restart. Empty if the client does not say."""
     verifies: Annotated[Flag, OMIT_EMPTY] = False
     """The application has a health check."""
     optional: Annotated[Names, OMIT_EMPTY] = ()
@@ -108,7 +107,7 @@ class Hello(Declared):
 
 @dataclass(frozen=True, slots=True)
 class Report(Declared):
-    """The part of a RECEIPT that describes rendered files and the application. Since version 2."""
+    """The part of a RECEIPT that describes rendered files and the application."""
 
     render: Text = ""
     """Which files could not be rendered and why, without values, or ""."""
@@ -124,8 +123,8 @@ class Report(Declared):
     """The secrets that the files in `render` use. Empty if they are unknown or too many."""
     told: Annotated[int | None, codec.number(), OPTIONAL] = None
     """The index of the last change that the application was notified of and, if it has a health check, that has a
-    result. It stays behind while an application that was never healthy may still be starting. None from an older
-    sidecar.
+    result. It stays behind while an application that was never healthy may still be starting. None if the client
+    does not know.
     """
     unwell: Annotated[Text, OPTIONAL] = ""
     """Why the application is unhealthy with the files of the index `told`, or ""."""
@@ -183,22 +182,22 @@ class Receipt(Declared):
     """The reason code if the files could not be written, or ""."""
     at_ms: Number
     """The client's Unix time."""
-    report: Report | None = Report()
-    """Its keys share this message's body. None on a version 1 stream, which means unknown, not healthy."""
+    report: Report = Report()
+    """Its keys share this message's body."""
 
     def to_body(self) -> dict[str, Any]:
         """Encode the receipt and its report as one body. `omitted` becomes a list in the sorted order of `placed`."""
-        body = codec.encode(self) | (self.report.to_body() if self.report else {})
-        if self.report and self.report.omitted:
+        body = codec.encode(self) | self.report.to_body()
+        if self.report.omitted:
             body["omitted"] = [self.report.omitted.get(name) for name in sorted(self.placed)]
         return body
 
     @classmethod
-    def from_body(cls, body: codec.Body, version: int = 2) -> Self:
-        """Decode a receipt, with its report if the protocol `version` has one. Raises ProtocolError."""
+    def from_body(cls, body: codec.Body) -> Self:
+        """Decode a receipt and its report. Raises ProtocolError."""
         index, placed, error, at_ms = codec.decode(cls, body)
-        report = Report.from_body(body) if version >= 2 else None
-        if report and "omitted" in body:
+        report = Report.from_body(body)
+        if "omitted" in body:
             report = replace(report, omitted=codec.versions_by_position("omitted", body["omitted"], sorted(placed)))
         return cls(index, placed, error, at_ms, report)
 
@@ -239,8 +238,6 @@ class Welcome(Declared):
     """The node's first message if it accepts the stream."""
 
     TYPE: ClassVar[int] = 16
-    SINCE_VERSION_2: ClassVar[Mapping[str, Any]] = {"cluster": "", "store": "", "heir": False}
-    """The fields that protocol version 1 lacks, with their defaults."""
     version: Version
     """The protocol version that the node has chosen."""
     node: Word
@@ -255,16 +252,6 @@ class Welcome(Declared):
     """The identity of the history that `index` and all versions belong to, or ""."""
     heir: Annotated[Flag, OMIT_EMPTY] = False
     """Whether this store was restored from the one that HELLO names. A secret that the first set lacks is then gone."""
-
-    def to_body(self) -> dict[str, Any]:
-        """Encode the message, without the newer keys if it is for version 1."""
-        body = codec.encode(self)
-        return body if self.version >= 2 else {key: body[key] for key in body if key not in self.SINCE_VERSION_2}
-
-    @classmethod
-    def from_body(cls, body: codec.Body) -> Self:
-        """Decode the message. For version 1, the newer fields get their defaults. Raises ProtocolError."""
-        return cls(*codec.decode(cls, {**body, **cls.SINCE_VERSION_2} if body.get("version") == 1 else body))
 
 
 @dataclass(frozen=True, slots=True)
@@ -290,7 +277,7 @@ class Secret(Declared):
     """The log index of the secret's last change."""
     fields: Annotated[Mapping[str, bytes], codec.secret_fields] = field(repr=False)
     written_ms: Annotated[Number, OMIT_EMPTY] = field(default=0, compare=False)
-    """When the version was written, or 0 from an older node. A store on restored volumes reuses version numbers."""
+    """When the version was written, or 0 if unknown. A store on restored volumes reuses version numbers."""
 
     @property
     def size(self) -> int:
@@ -317,7 +304,7 @@ class Sync(Declared):
     full: Flag
     """Whether the secrets named on this stream are the complete set, so that the client must remove all others."""
     trials: Annotated[Mapping[str, int] | None, codec.secret_versions(1), OPTIONAL] = None
-    """The client's versions that have not passed their canary. None without `Hello.holds`, and from an older node."""
+    """The client's versions that have not passed their canary. None without `Hello.holds`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,9 +52,9 @@ def is_field(text: str) -> bool:
 
 
 def is_first_field(text: str) -> bool:
-    """Return whether sidecars of raftsafe's first release accept this field name too.
+    """Return whether the first storage format allows this field name too.
 
-    They require that it starts with a letter or digit, and has no `..`.
+    It requires that the name starts with a letter or digit, and has no `..`.
     """
     return _FIRST_FIELD.fullmatch(text) is not None and ".." not in text
 

@@ -15,15 +15,13 @@ arrives after that, or after a goodbye that the peer has not seen yet, is droppe
 
 import enum
 from collections.abc import Iterable
-from dataclasses import replace
 from typing import Any, Final
 
 from raftsafe.sidecar.wire import messages as m
-from raftsafe.sidecar.wire import names
 from raftsafe.sidecar.wire.frames import HEADER, KIND, FrameReader, ProtocolError
 
-VERSIONS: Final = (1, 2, 3)
-"""The supported protocol versions. 2 adds Report to RECEIPT and `cluster` to WELCOME. 3 allows more field names."""
+VERSIONS: Final = (3,)
+"""The supported protocol versions."""
 
 
 class State(enum.Enum):
@@ -41,14 +39,6 @@ _OPENING_OR_CLOSING_TYPES: Final = frozenset((m.Welcome.TYPE, m.Refused.TYPE, m.
 def negotiate(offered: Iterable[int]) -> int | None:
     """Return the highest version that both ends support. If it is None, refuse the client with reasons.VERSION."""
     return max(set(offered) & set(VERSIONS), default=None)
-
-
-def carries(version: int, fields: Iterable[tuple[str, int]]) -> bool:
-    """Return whether a client of this protocol version accepts a secret with these (name, size) fields.
-
-    An older client would close the stream on a field name that it does not allow, every time that it reconnects.
-    """
-    return version >= 3 or all(names.is_first_field(name) for name, _ in fields)
 
 
 class _Endpoint[Heard: (m.ClientMessage, m.NodeMessage)]:
@@ -137,15 +127,7 @@ class ClientProtocol(_Endpoint[m.NodeMessage]):
             return packed
         if self.state is not State.GREETED:
             raise ProtocolError(f"{type(message).__name__} cannot be sent while {self.state.value}")
-        return m.pack(self._adapt_receipt(message) if isinstance(message, m.Receipt) else message)
-
-    def _adapt_receipt(self, receipt: m.Receipt) -> m.Receipt:
-        """Adapt a receipt to the stream's version: version 1 has no report, and later versions require one."""
-        if self.version == 1:
-            return replace(receipt, report=None)
-        if receipt.report is None:
-            raise ProtocolError("a RECEIPT without its report")
-        return receipt
+        return m.pack(message)
 
     def _receive_frame(self, kind: int, body: dict[str, Any]) -> m.NodeMessage | None:
         """Decode a frame from the node, check that it is allowed now, and update the state. None for an unknown
@@ -240,10 +222,7 @@ class ServerProtocol(_Endpoint[m.ClientMessage]):
         if message_class is None:
             self._ignore_unknown(kind)
             return None
-        message = (
-            # Only the fields of a RECEIPT depend on the protocol version.
-            message_class.from_body(body, self.version) if message_class is m.Receipt else message_class.from_body(body)
-        )
+        message = message_class.from_body(body)
         if isinstance(message, m.Hello):
             if self.state is State.GREETED or self._offered is not None:
                 raise ProtocolError("a second HELLO")

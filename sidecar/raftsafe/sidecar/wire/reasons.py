@@ -9,7 +9,7 @@ If only a rendered file does not fit into the volume of a running pod, the code 
 
 from typing import Any, Final, NamedTuple
 
-from raftsafe.sidecar.wire import names, sentences
+from raftsafe.sidecar.wire import names
 
 
 class Reason(NamedTuple):
@@ -74,9 +74,8 @@ KEY_REUSED: Final = _reason(
 TOO_MANY_REQUESTS: Final = _reason(
     "too_many_requests", 429, "Too many requests", "wait for the time in Retry-After, and send fewer requests")
 VERSION: Final = _reason(
-    "version",  # node and sidecar share no protocol version, or none that can carry a secret
-    denied="one of its field names requires a newer sidecar: recreate the pod",
-    rollout="its sidecar is too old for one of the field names: recreate the pod")
+    "version",  # the node refuses a sidecar that is too old or too new
+    rollout="its sidecar is too old for this store: recreate the pod")
 
 # -- a token: the admin API answers all of them like `unauthenticated` --
 TOKEN_MALFORMED: Final = _reason("token_malformed")
@@ -195,6 +194,20 @@ ROLLOUT: Final = {reason.code: reason.rollout for reason in TABLE if reason.roll
 EVENTS: Final = {reason.code: reason.event for reason in TABLE if reason.event}
 NOTES: Final = {reason.code: reason.note for reason in TABLE if reason.note}
 
+UNRESOLVED: Final = "its name cannot be resolved"
+TIMED_OUT: Final = "timed out"
+"""Two reasons why a connection fails. `safe` looks for these words in a sidecar's log and receipts."""
+
+
+class NotifyWords:
+    """The parts of a notification's error. Receipts have no field for them, so other programs look for the words."""
+
+    ANSWERED: Final = ": the answer was "
+    REFUSED: Final = ": connection refused"
+    NO_PROCESS: Final = "no process "
+    NOT_RUNNING: Final = " is running in the pod"
+    REMEDY: Final = "; to fix it, "
+
 
 def event(code: str) -> str:
     """Return the Kubernetes Event reason for a code.
@@ -218,18 +231,14 @@ def grant_remedy(name: str, workload: str, command: str) -> str:
 
 def is_rejection(error: str) -> bool:
     """Return whether a notification error means that the application answered, but not with a 2xx status."""
-    return sentences.NotifyWords.ANSWERED in error
+    return NotifyWords.ANSWERED in error
 
 
 def is_wait_for_room(error: str) -> bool:
     """Return whether a health check got the status 425, with which an applier waits for room for a third login."""
-    return error.endswith(f"{sentences.NotifyWords.ANSWERED}425")
+    return error.endswith(f"{NotifyWords.ANSWERED}425")
 
 
 def is_absence(error: str) -> bool:
     """Return whether a notification error means that the application's process or port did not exist."""
-    return error.endswith(sentences.NotifyWords.REFUSED) or error.startswith(sentences.NotifyWords.NO_PROCESS)
-
-
-# Released names, which raftsafe itself no longer uses.
-NotifyWords = sentences.NotifyWords
+    return error.endswith(NotifyWords.REFUSED) or error.startswith(NotifyWords.NO_PROCESS)

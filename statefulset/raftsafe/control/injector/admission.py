@@ -19,7 +19,7 @@ from raftsafe.control.injector.annotations import SKIPPED, STATUS, Options, PodD
 from raftsafe.control.injector.checks import warnings
 from raftsafe.control.injector.patch import InjectorSettings, Operation, patch, set_metadata
 from raftsafe.control.injector.replacement import rewrite
-from raftsafe.sidecar.wire import names, sentences
+from raftsafe.sidecar.wire import names
 
 API_VERSION: Final = "admission.k8s.io/v1"
 SYSTEM_NAMESPACES: Final = frozenset({"kube-system", "kube-public", "kube-node-lease"})
@@ -35,6 +35,10 @@ fits.
 
 Policies = tuple[Mapping[str, Any], ...] | None
 """The LimitRanges and ResourceQuotas of the pod's namespace, None if unknown."""
+DENIAL: Final = "raftsafe: "
+"""Starts the message of a denial. `safe doctor` finds it in the API server's answer to a dry run."""
+MORE_WARNINGS: Final = "more warnings, which are shown when these are resolved"
+"""Ends the last warning if not all fit. `safe doctor` looks for it too."""
 
 
 class Injection(NamedTuple):
@@ -91,7 +95,7 @@ def review(
 
 
 def deny_pod(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
-    status = {"code": 400, "reason": "BadRequest", "message": sentences.DENIAL + cause}
+    status = {"code": 400, "reason": "BadRequest", "message": DENIAL + cause}
     response = {"uid": _any_request(body)["uid"], "allowed": False, "status": status}
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
 
@@ -231,7 +235,7 @@ def _fit_warnings(messages: list[str]) -> list[str]:
         if sum(map(len, fitted)) > MAX_TOTAL_WARNING_CHARS - 2 * MAX_WARNING_CHARS:
             return [
                 *fitted,
-                f"and {len(messages) - len(fitted)} {sentences.MORE_WARNINGS}",
+                f"and {len(messages) - len(fitted)} {MORE_WARNINGS}",
             ]
         fitted.append(_printable(text[:MAX_WARNING_CHARS]))
     return fitted

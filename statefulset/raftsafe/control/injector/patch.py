@@ -342,10 +342,3 @@ def set_metadata(pod: Pod, section: str, wanted: Mapping[str, str]) -> list[Oper
         for key, value in wanted.items()
         if present.get(key) != value
     ]
-
-
-# Released names, which raftsafe itself no longer uses.
-# These describe the startup probe that the sidecars of 0.6.0 and earlier have.
-PROBE_WAIT_SECONDS: Final = 5
-STARTUP_TIMEOUT_SECONDS: Final = 3600
-PROBE_TIMEOUT_SECONDS: Final = 60

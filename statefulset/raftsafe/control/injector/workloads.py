@@ -131,8 +131,3 @@ def _set_defaults(owner: MutableDocument, kind: str, defaults: Mapping[str, str]
     if defaults:
         present = owner.get("resources") or {}
         owner["resources"] = {**present, kind: {**defaults, **(present.get(kind) or {})}}
-
-
-# Released names, which raftsafe itself no longer uses.
-
-Document = MutableDocument

@@ -23,9 +23,9 @@ def feed(protocol, stream, data):
 def test_a_client_hears_only_what_the_order_allows(strategies, data):
     script = data.draw(st.lists(strategies.from_node, max_size=12))
     client = ClientProtocol()
-    client.send(m.Hello((1,), "t", "p", "i", "a"))
+    client.send(m.Hello((3,), "t", "p", "i", "a"))
     if data.draw(st.booleans()):
-        script.insert(0, m.Welcome(1, "n", 0, 1000, False))
+        script.insert(0, m.Welcome(3, "n", 0, 1000, False))
     try:
         got = feed(client, b"".join(map(m.pack, script)), data)
     except ProtocolError:
@@ -60,9 +60,8 @@ def test_whatever_one_end_may_send_the_other_accepts(strategies, data):
     client, server = ClientProtocol(), ServerProtocol()
     index = 0
     if data.draw(st.booleans()):
-        server.receive_data(client.send(m.Hello((1, 2), "t", "p", "i", "a")))
-        version = data.draw(st.sampled_from([1, 2]))
-        client.receive_data(server.send(m.Welcome(version, "n", 0, 1000, False)))
+        server.receive_data(client.send(m.Hello((3,), "t", "p", "i", "a")))
+        client.receive_data(server.send(m.Welcome(3, "n", 0, 1000, False)))
     for _ in range(data.draw(st.integers(0, 12))):
         by_client = data.draw(st.booleans())
         message = data.draw(strategies.from_client if by_client else strategies.from_node)
@@ -77,8 +76,6 @@ def test_whatever_one_end_may_send_the_other_accepts(strategies, data):
         if receiver is client and client.state is State.OPEN and client._offered is None:
             continue  # a node that speaks first may only refuse, which an unasked client reads as well
         got = receiver.receive_data(packed)
-        if isinstance(message, m.Receipt) and server.version == 1:
-            message = replace(message, report=None)
         assert got == ([message] if packed else []) or receiver.closed()
 
 
@@ -88,8 +85,8 @@ def test_a_frame_packed_before_passes_when_its_message_does(strategies, data):
     ends = ServerProtocol(), ServerProtocol()
     if data.draw(st.booleans()):
         for end in ends:
-            end.receive_data(m.pack(m.Hello((1,), "t", "p", "i", "a")))
-            end.send(m.Welcome(1, "n", 0, 1000, False))
+            end.receive_data(m.pack(m.Hello((3,), "t", "p", "i", "a")))
+            end.send(m.Welcome(3, "n", 0, 1000, False))
     sent = []
     for send, given_ in ((ends[0].send, message), (ends[1].send_packed, m.pack(message))):
         try:

@@ -6,7 +6,7 @@ from raftsafe.sidecar.wire import messages as m
 
 from .transport import Transport
 
-HELLO = m.Hello((1, 2), "t", "p", "i", "a")
+HELLO = m.Hello((3,), "t", "p", "i", "a")
 BYE = m.Goaway("stop", 1)
 
 
@@ -38,7 +38,7 @@ def transport(connection):
     transport = Transport(connection)
     connection.connection_made(transport)
     connection.protocol.receive_data(m.pack(HELLO))
-    connection.protocol.send(m.Welcome(2, "n", 0, 1000, False))
+    connection.protocol.send(m.Welcome(3, "n", 0, 1000, False))
     return transport
 
 

@@ -69,6 +69,26 @@ async def test_sidecar_without_a_common_protocol_version_is_refused(site):
     assert client.refused.code == "version"
 
 
+@pytest.mark.parametrize(("release", "versions"), [("0.1.0", (1, 2)), ("0.2.0", (1, 2, 3)), ("0.5.0", (1, 2, 3))])
+async def test_sidecar_before_0_6_0_gets_only_a_refusal_and_is_listed(site, audit_lines, release, versions):
+    site.put("shop/db", b"1", grants=("shop/web",))
+    have = {"shop/db": 1, "shop/withdrawn": 1}
+    client = await site.join(agent=f"safe-sidecar/{release}", versions=versions, have=have, index=1)
+    await client.until(lambda: client.ended)
+    assert client.messages == [client.refused]
+    assert (client.refused.code, client.refused.retry_ms) == ("version", 0)
+    assert "recreate the pod" in client.refused.hint
+    (receipt,) = site.world.receipts()
+    assert (receipt.namespace, receipt.connected, receipt.error, receipt.placed) == ("shop", False, "version", have)
+    assert [(line["event"], line["code"]) for line in audit_lines()] == [("delivery.refused", "version")]
+
+
+async def test_token_is_checked_before_the_version_and_the_log(site):
+    client = await site.join("token_expired", agent="safe-sidecar/0.5.0", index=99)
+    await client.until(lambda: client.ended)
+    assert client.refused.code == "token_expired" and not site.world.receipts()
+
+
 async def test_a_sidecar_ahead_of_this_node_waits_for_the_log(site):
     client = await site.join(index=3)
     await asyncio.sleep(0.05)

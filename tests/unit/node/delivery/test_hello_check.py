@@ -9,7 +9,7 @@ from raftsafe.node.delivery.greeter import HelloCheck
 from raftsafe.sidecar.wire import messages as m
 
 
-def hello(index=1, versions=(1,)):
+def hello(index=1, versions=(3,)):
     return m.Hello(versions, "token", "pod", "i", "", index)
 
 
@@ -53,25 +53,20 @@ def node():
     return Node()
 
 
-async def test_valid_hello_is_admitted(node):
-    assert await node.check().admit(hello()) == ("identity of token", 1)
-    assert node.asked == []
+async def test_valid_token_is_identified(node):
+    assert await node.check().identify("token") == "identity of token"
 
 
-async def test_version_is_checked_before_the_token(node):
+@pytest.mark.parametrize("agent", ["safe-sidecar/0.6.0", "safe-sidecar/0.10.0", "safe-sidecar/0.11.0", "other/0.1.0"])
+def test_client_with_protocol_version_3_is_served(node, agent):
+    assert node.check().choose_version(dataclasses.replace(hello(versions=(1, 2, 3, 9)), agent=agent)) == 3
+
+
+@pytest.mark.parametrize("versions", [(1, 2), (98, 99)])
+def test_client_without_protocol_version_3_is_refused(node, versions):
     with pytest.raises(Rejected) as refused:
-        await node.check().admit(hello(versions=(98, 99)))
-    assert refused.value.code == "version" and refused.value.hint and node.verified == []
-
-
-async def test_token_is_checked_before_waiting_for_the_log(node):
-    async def verify(token):
-        raise Rejected("no", code="token_expired")
-
-    node.verify = verify
-    with pytest.raises(Rejected):
-        await node.check().admit(hello(index=99))
-    assert node.asked == []
+        node.check().choose_version(hello(versions=versions))
+    assert refused.value.code == "version" and refused.value.hint
 
 
 async def test_slow_signing_keys_cause_a_retry(node):
@@ -80,7 +75,7 @@ async def test_slow_signing_keys_cause_a_retry(node):
 
     node.verify = verify
     with pytest.raises(Retry) as refused:
-        await node.check(verifying=0.01).admit(hello())
+        await node.check(verifying=0.01).identify("token")
     assert refused.value.code == "unavailable"
 
 

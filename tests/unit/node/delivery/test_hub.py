@@ -16,17 +16,6 @@ def test_a_new_sidecar_gets_exactly_what_is_granted(world):
     assert messages[-1].index == 4
 
 
-def test_old_sidecar_is_not_sent_secrets_that_its_protocol_cannot_carry(world):
-    world.source.put("shop/db", b"1", grants=("shop/web",))
-    world.source.put("shop/env", b"2", grants=("shop/web",), fields=((".env", 1),))
-    old, new = world.join(protocol=2), world.join()
-    denied = ("Denied", "shop/env", "version")
-    assert world.said(world.take(old)) == [("shop/db", 1), denied, "FULL"]
-    assert world.said(world.take(new)) == [("shop/db", 1), ("shop/env", 1), "FULL"]
-    world.source.put("shop/env", b"3", fields=(("env", 1),))
-    assert world.said(world.take(old)) == [("shop/env", 2), "SYNC"]
-
-
 def test_pod_without_grants_gets_an_empty_full_sync(world):
     world.source.put("shop/db", b"1")
     assert world.said(world.take(world.join())) == ["FULL"]

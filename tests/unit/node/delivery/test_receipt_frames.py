@@ -39,11 +39,11 @@ def test_valid_and_damaged_receipts_are_decoded_as_without_the_cache():
             (expected,) = protocol.receive_data(frame)
         except ProtocolError:
             with pytest.raises(ProtocolError):
-                decode_receipt(frame, protocol.version)
+                decode_receipt(frame)
         else:
-            assert decode_receipt(frame, protocol.version).to_body() | {"at_ms": expected.at_ms} == expected.to_body()
+            assert decode_receipt(frame).to_body() | {"at_ms": expected.at_ms} == expected.to_body()
 
 
 def test_receipts_that_differ_only_in_their_time_are_decoded_once():
     first, second = (m.pack(m.Receipt(7, {"shop/key": 1}, "", NOW_MS + later)) for later in (0, 10))
-    assert decode_receipt(first, 3) is decode_receipt(second, 3)
+    assert decode_receipt(first) is decode_receipt(second)

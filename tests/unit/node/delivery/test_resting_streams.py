@@ -36,7 +36,7 @@ class Pod(Transport):
         self.token, self._clock = token, node.clock
         self.answers, self.refusal, self.pinged_at = True, "", []
         self.connection.connection_made(self)
-        self.send(m.Hello((1,), token, token, str(len(node.pods)), "test"))
+        self.send(m.Hello((3,), token, token, str(len(node.pods)), "test"))
 
     def send(self, message):
         self.connection.data_received(m.pack(message))

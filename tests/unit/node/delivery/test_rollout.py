@@ -54,10 +54,11 @@ def test_incomplete_pod_has_a_reason(record, changes, reason):
     assert judged(record, **changes) == (reason, True)
 
 
-def test_a_sidecar_that_is_too_old_for_a_field_is_named(make_record):
-    record = make_record("shop/db", version=7, grants=("shop/web",), fields=((".env", 3),))
-    assert judged(record, protocol=2) == ("version", True) and judged(record) == ("behind", True)
-    assert judged(record, protocol=2, placed={"shop/db": 7}) == ("", True)
+def test_a_sidecar_that_was_refused_as_too_old_is_named(make_record):
+    record = make_record("shop/db", version=7, grants=("shop/web",))
+    refused = {"connected": False, "error": "version"}
+    assert judged(record, **refused)[0] == "version" and judged(record) == ("behind", True)
+    assert judged(record, **refused, placed={"shop/db": 7})[0] == ""
 
 
 def test_a_pod_of_a_node_without_quorum_is_stale_not_late(record):

@@ -1,15 +1,11 @@
 import asyncio
-import json
 import ssl
-from pathlib import Path
 
-import msgpack
 import pytest
 
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire.protocol import VERSIONS
 
-VECTORS = json.loads((Path(__file__).parents[3] / "vectors" / "wire_v1.json").read_text())
 PING, SYNC = 8, 20
 
 pytestmark = pytest.mark.asyncio(loop_factories=["asyncio", "uvloop"])
@@ -174,43 +170,6 @@ async def test_receipts_name_the_verified_pod(site, eventually):
     assert (receipt.pod, receipt.namespace, receipt.serviceaccount, receipt.agent) == ("web-7", "shop", "web", "test/1")
     client.close()
     await eventually(lambda: not site.world.receipts()[0].connected)
-
-
-def in_frames(names):
-    """What the code of wire version 1 wrote, byte for byte."""
-    return [bytes.fromhex(text) for key, text in VECTORS["client"].items() if key in names]
-
-
-async def test_an_old_sidecar_is_served(site, eventually):
-    """Version 1 as frozen bytes over real TLS: no code of today is on that end."""
-    site.put("shop/db", b"one", grants=("shop/web",))
-    reader, writer = await asyncio.open_connection(
-        "127.0.0.1", site.server.port, ssl=site.client_context, server_hostname="127.0.0.1"
-    )
-    writer.writelines(in_frames(("HELLO",)))
-
-    async def frame():
-        """The next one that is no PING, which may come at any time; None at the end of the stream."""
-        while size := await reader.read(4):
-            size += await reader.readexactly(4 - len(size)) if len(size) < 4 else b""
-            kind, body = msgpack.unpackb(await reader.readexactly(int.from_bytes(size, "big")))
-            if kind != PING:
-                return kind, body
-        return None
-
-    frames = [await frame()]
-    while frames[-1][0] != SYNC:
-        frames.append(await frame())
-    (_, welcome), (_, secret), _ = frames
-    assert set(welcome) == {"version", "node", "index", "heartbeat_ms", "stale"} and welcome["version"] == 1
-    assert secret["fields"] == {"value": b"one"}
-    writer.writelines(in_frames(("RECEIPT",)))
-    await eventually(lambda: site.world.receipts()[0].at_ms)
-    (receipt,) = site.world.receipts()
-    assert (receipt.placed, receipt.report) == ({"shop/db": 1}, None)
-    writer.writelines(in_frames(("BYE",)))
-    assert await frame() is None
-    writer.close()
 
 
 async def test_sidecar_report_appears_in_its_receipt(site, eventually):

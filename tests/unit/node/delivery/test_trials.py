@@ -22,8 +22,8 @@ def put(store, value, **more):
     assert store.do(c.Put, name=NAME, grants=("shop/*",), **content, **more)["ok"]
 
 
-def start_canary(world, level=Level.AUTHORS):
-    store = canaries.World(level)
+def start_canary(world):
+    store = canaries.World(Level.AUTHORS)
     world.hub = Hub(store.store, world.opener, "safe-0")
     put(store, b"one")
     put(store, b"two", canary=True)
@@ -36,13 +36,6 @@ def test_only_a_pod_that_asks_and_has_the_version_is_told(world):
     assert world.take(world.join(**NEW_POD))[-1].trials == {NAME: 2}
     assert world.take(world.join("shop/worker", **NEW_POD))[-1].trials == {}
     assert world.take(world.join(**NEW_POD | {"holds": False}))[-1].trials is None
-
-
-def test_nothing_is_held_while_an_older_node_may_lead(world):
-    start_canary(world, Level.AUTHORS - 1)
-    secret, sync = world.take(world.join(**NEW_POD))
-    assert secret.version == 2
-    assert sync.trials is None
 
 
 @pytest.mark.parametrize("ending", ["undo", "put", "canary"])

@@ -52,14 +52,14 @@ def server():
 @pytest.mark.parametrize("status", [HTTPStatus.OK, HTTPStatus.NO_CONTENT])
 def test_response_2xx_is_a_success(server, status):
     port = server.server_address[1]
-    assert http_request("POST", f"http://localhost:{port}/a/{status}", 5.0) == ""
+    assert http_request("POST", f"http://localhost:{port}/a/{status}", 5.0).error == ""
     assert server.asked == [("POST", f"/a/{status}", f"localhost:{port}", "0")]
 
 
 @pytest.mark.parametrize("status", [301, 404, 503])
 def test_other_status_is_an_error_and_redirects_are_not_followed(server, status):
     url = f"http://127.0.0.1:{server.server_address[1]}/{status}"
-    said = http_request("GET", url, 5.0)
+    said = http_request("GET", url, 5.0).error
     assert said == f"GET {url}: the answer was {status}" and is_rejection(said)
     assert len(server.asked) == 1
 
@@ -71,13 +71,13 @@ def test_url_outside_the_pod_is_refused():
 
 def test_response_with_an_endless_body_counts(server):
     url = f"http://127.0.0.1:{server.server_address[1]}/endless/200"
-    assert with_growing_timeout(lambda seconds: http_request("POST", url, seconds), lambda error: not error) == ""
+    assert with_growing_timeout(lambda seconds: http_request("POST", url, seconds).error, lambda error: not error) == ""
 
 
 def test_missing_response_returns_a_readable_error():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         url = f"http://127.0.0.1:{listener.getsockname()[1]}/mute"
-        assert http_request("POST", url, 0.3) == f"POST {url}: timed out"
+        assert http_request("POST", url, 0.3).error == f"POST {url}: timed out"
 
 
 @pytest.mark.parametrize(("header", "seconds"), [("60", 60), ("86400", 3600), ("-1", 0), ("soon", 0)])

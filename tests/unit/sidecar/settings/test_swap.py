@@ -44,7 +44,7 @@ def test_store_reports_unlocked_memory_only_with_swap(tmp_path, package, functio
     (tmp_path / "swaps").write_text(HEADER + areas)
     code = (
         "import resource; resource.setrlimit(resource.RLIMIT_MEMLOCK, (0, 0));"
-        "from raftsafe.sidecar.settings import _swap; _swap.SWAPS = 'swaps'; _swap.CGROUP = '.';"
+        "from raftsafe.sidecar.settings import swap; swap.SWAPS = 'swaps'; swap.CGROUP = '.';"
         f"from {package}.__main__ import {function}; print(*{function}(), end='')"
     )
     output = subprocess.check_output([sys.executable, "-c", code], cwd=tmp_path, text=True)

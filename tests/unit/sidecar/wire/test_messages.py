@@ -10,7 +10,7 @@ from raftsafe.sidecar.wire.codec import MAX_NUMBER
 from raftsafe.sidecar.wire.frames import FrameReader, ProtocolError
 from raftsafe.sidecar.wire.messages import MAX_STARTED
 
-HELLO = m.Hello((1, 2), "secret-token", "web-0", "i", "agent", 7, {"a/b": 3}, ("a/b", "c/d"), "init")
+HELLO = m.Hello((3,), "secret-token", "web-0", "i", "agent", 7, {"a/b": 3}, ("a/b", "c/d"), "init")
 ALL = [
     HELLO,
     m.Receipt(7, {"a/b": 3}, "no_space", 1_700_000_000_000, m.Report("why", "HTTP 500", 3, 1, 9000)),
@@ -18,7 +18,7 @@ ALL = [
     m.Bye(),
     m.Ping(1),
     m.Pong(1),
-    m.Welcome(2, "safe-0", 9, 2000, True, "a-cluster"),
+    m.Welcome(3, "safe-0", 9, 2000, True, "a-cluster"),
     m.Refused("unavailable", "not now", "wait", 500),
     m.Secret("a/b", 3, 8, {"value": b"canary", "other": b""}),
     m.Gone("a/b", "deleted"),
@@ -97,9 +97,9 @@ def test_invalid_secret_is_refused(changes):
     [
         (m.Gone("a/b", "deleted"), {"code": "because"}),
         (m.Gone("a/b", "deleted"), {"code": None}),
-        (m.Welcome(1, "n", 1, 2000, False), {"heartbeat_ms": 1}),
-        (m.Welcome(1, "n", 1, 2000, False), {"heartbeat_ms": 60_001}),
-        (m.Welcome(1, "n", 1, 2000, False), {"version": 0}),
+        (m.Welcome(3, "n", 1, 2000, False), {"heartbeat_ms": 1}),
+        (m.Welcome(3, "n", 1, 2000, False), {"heartbeat_ms": 60_001}),
+        (m.Welcome(3, "n", 1, 2000, False), {"version": 0}),
         (m.Sync(1, False, False), {"full": 1}),
         (m.Refused("x", "y"), {"retry_ms": -1}),
         (m.Refused("x", "y"), {"retry_ms": m.MAX_DELAY_MS + 1}),
@@ -124,7 +124,7 @@ def test_the_largest_secret_and_the_longest_hello_fit_a_frame():
     fields = {f"{n:03}" + "f" * 250: bytes(names.MAX_SECRET_BYTES // 64) for n in range(64)}
     assert m.pack(m.Secret("a" * 63 + "/" + "b" * 253, MAX_NUMBER, MAX_NUMBER, fields))
     long = [f"{'a' * 63}/{n:04}{'b' * 249}" for n in range(names.MAX_SECRETS)]
-    assert m.pack(m.Hello((1,), "t" * m.MAX_TOKEN, "p", "i", "a", 0, dict.fromkeys(long, MAX_NUMBER), ()))
+    assert m.pack(m.Hello((3,), "t" * m.MAX_TOKEN, "p", "i", "a", 0, dict.fromkeys(long, MAX_NUMBER), ()))
     assert m.pack(m.Receipt(1, dict.fromkeys(long, MAX_NUMBER), "", 1))
 
 
@@ -134,12 +134,11 @@ def test_size_is_the_sum_of_the_values():
 
 def test_store_identity_is_optional():
     """A peer of the same protocol version may be older than it."""
-    for message in (HELLO, m.Welcome(2, "safe-0", 9, 2000, True, "a-cluster")):
+    for message in (HELLO, m.Welcome(3, "safe-0", 9, 2000, True, "a-cluster")):
         named = dataclasses.replace(message, store="one")
         assert type(message).from_body(named.to_body()) == named and "store" not in message.to_body()
         refused(named, store=1)
         refused(named, store="x" * 254)
-    assert "store" not in m.Welcome(1, "safe-0", 9, 2000, True, "", "one").to_body()
 
 
 def test_application_health_is_optional():
@@ -187,7 +186,7 @@ def test_the_largest_receipt_is_one_frame(count):
 
 def test_write_times_are_optional_and_fit_the_longest_hello():
     longest = [f"{'n' * 63}/{number:0>253}" for number in range(names.MAX_SECRETS)]
-    hello = m.Hello((1,), "t" * m.MAX_TOKEN, "p", "i", "a", 0, dict.fromkeys(longest, MAX_NUMBER))
+    hello = m.Hello((3,), "t" * m.MAX_TOKEN, "p", "i", "a", 0, dict.fromkeys(longest, MAX_NUMBER))
     assert "written" not in hello.to_body()
     hello = dataclasses.replace(hello, written=dict.fromkeys(longest[1:], MAX_NUMBER))
     [(_, body)] = FrameReader().feed(m.pack(hello))

@@ -7,8 +7,8 @@ from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire.frames import ProtocolError
 from raftsafe.sidecar.wire.protocol import VERSIONS, ClientProtocol, ServerProtocol, State, negotiate
 
-HELLO = m.Hello((1, 2), "t", "p", "i", "a")
-WELCOME = m.Welcome(2, "n", 5, 2000, False, "c")
+HELLO = m.Hello((3,), "t", "p", "i", "a")
+WELCOME = m.Welcome(3, "n", 5, 2000, False, "c")
 
 
 def greeted():
@@ -43,7 +43,7 @@ def test_both_ends_accept_a_complete_conversation():
 
 
 def test_the_highest_common_version_is_taken():
-    assert negotiate([1]) == 1 and negotiate([7, 1, 2, 3]) == VERSIONS[-1]
+    assert negotiate([1, 2]) is None and negotiate([7, 1, 2, 3]) == VERSIONS[-1]
     assert negotiate([]) is None and negotiate([98, 99]) is None
 
 

@@ -288,8 +288,3 @@ def _without(words: Sequence[str], launcher: Sequence[str]) -> list[str]:
         return list(words)
     start = words.index(launcher[0])
     return [*words[:start], *words[start + len(launcher) :]]
-
-
-# Released names, which raftsafe itself no longer uses.
-
-Document = MutableDocument

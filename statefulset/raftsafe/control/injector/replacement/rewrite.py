@@ -222,8 +222,3 @@ def _restore(draft: MutableDocument, earlier: Replacement, options: Options) -> 
 
 def _has_own_command(added: pods.Container, options: Options) -> bool:
     return bool(added.get("command")) or added["name"] in options.entrypoint
-
-
-# Released names, which raftsafe itself no longer uses.
-
-Document = MutableDocument

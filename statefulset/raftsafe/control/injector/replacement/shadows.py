@@ -61,8 +61,3 @@ class Shadows:
             return f"[raftsafe:{position}:{pods.escape(name)}={reference};raftsafe>" if is_secret(name) else reference
 
         return pods.substitute(text, shadow)
-
-
-# Released names, which raftsafe itself no longer uses.
-
-Document = MutableDocument

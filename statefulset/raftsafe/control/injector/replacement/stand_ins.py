@@ -125,8 +125,3 @@ def _reference(source: VariableSource) -> MutableDocument:
     if source.key:
         return {"name": source.name, "valueFrom": {"secretKeyRef": {**reference, "key": source.key}}}
     return {"secretRef": reference, **({"prefix": source.name} if source.name else {})}
-
-
-# Released names, which raftsafe itself no longer uses.
-
-Document = MutableDocument

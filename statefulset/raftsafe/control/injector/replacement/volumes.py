@@ -220,12 +220,3 @@ def restore(name: str, volume: Volume) -> MutableDocument:
         for source in volume.sources
     ]
     return {"name": name, "projected": {"defaultMode": volume.sources[0].mode, "sources": projections}}
-
-
-# Released names, which raftsafe itself no longer uses.
-def mounts_of(pod: Pod, volume: str) -> Iterator[tuple[Container, Mapping[str, Any]]]:
-    """Yield each mount of a volume, with its container."""
-    yield from mounts_by_volume(pod).get(volume, ())
-
-
-Document = MutableDocument

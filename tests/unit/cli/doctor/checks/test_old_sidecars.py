@@ -1,25 +1,20 @@
-"""Doctor warns about an older sidecar only where its pod would gain from a newer one."""
+"""Doctor names the pods whose sidecar the store refuses as too old."""
 
-import pytest
-
+from raftsafe.cli.doctor.checks import old_sidecars
 from raftsafe.cli.doctor.findings import examine
 
 from ..healthy import facts, sidecar
 
 
-def warnings(**fields):
+def findings(**fields):
     found = examine(facts(sidecars=[sidecar(mode="run", **fields)]))
-    return [(each.level, each.what) for each in found if each.level != "ok"]
+    return [each for each in found if each.remedy == old_sidecars.REMEDY]
 
 
-@pytest.mark.parametrize(
-    ("fields", "limit"), [({"pinned": ["*"]}, "cannot try a canary"), ({"notified": 1}, "gives up a failed")]
-)
-def test_older_sidecar_gets_a_warning_that_names_its_limit(fields, limit):
-    [(level, what)] = warnings(agent="safe-sidecar/0.3.0", **fields)
-    assert level == "warn" and limit in what and "shop/web" in what
-    assert warnings(agent="safe-sidecar/0.4.0", **fields) == []
+def test_refused_sidecar_is_a_failure_that_names_its_pod():
+    [finding] = findings(connected=False, error="version")
+    assert finding.level == "FAIL" and "shop/web" in finding.what
 
 
-def test_older_sidecar_that_only_writes_files_gets_no_warning():
-    assert warnings(agent="safe-sidecar/0.3.0") == []
+def test_sidecar_that_is_disconnected_for_another_reason_is_not_called_old():
+    assert findings(connected=False) == findings(connected=False, error="behind") == []
