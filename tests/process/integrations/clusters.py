@@ -32,21 +32,6 @@ from .programs import HOST
 NAMESPACE, APPLIER, APPLICATION = "till", "keyholder", "front"
 SLOTS = ("", ".previous", ".next")
 
-RECONCILE_ONCE = """
-import os, sys
-from pathlib import Path
-from raftsafe.client.connection import Connection
-from raftsafe.control.controller.secrets import SecretReconciler
-from raftsafe.control.controller.store import Store
-from raftsafe.kube.api import Api
-from raftsafe.kube.endpoint import in_cluster
-
-server, ca_file, token, account = sys.argv[1:]
-with Store(Connection((server,), Path(ca_file), Path(token)), server, 20.0) as store:
-    SecretReconciler(Api(in_cluster(Path(account), os.environ)), store).reconcile("shop/db")
-"""
-"""A program for the sources of an older release, so it uses the released paths."""
-
 
 def account(plane: ControlPlane, name: str) -> tuple[Path, dict[str, str]]:
     """Return the service account directory and the environment of a pod in the store's namespace."""
