@@ -6,6 +6,8 @@ import json
 import os
 import re
 import shutil
+import subprocess
+import sys
 import tarfile
 from pathlib import Path
 
@@ -18,7 +20,7 @@ from raftsafe.install import manifests, released
 from raftsafe.install.release import files, index, publish
 from raftsafe.install.release.__main__ import main, parse_arguments
 from raftsafe.install.release.output import IMAGE_NAMES, Output
-from raftsafe.install.release.tools import ReleaseError
+from raftsafe.install.release.tools import ReleaseError, install_locked
 from raftsafe.version import VERSION
 
 from ...e2e.release.manual import block
@@ -77,6 +79,24 @@ class TestReleasedWheel:
         assert images_in(manifests.render(list(commands.default_manifests()))) == set(INSTALLED.values())
         assert options(commands.default_manifests()) == []
         assert options(manifests.load()) == ["--image", "--control-image", "--sidecar-image"]
+
+
+@pytest.mark.extended
+def test_the_script_needs_only_the_standard_library_and_the_folder_that_the_workflow_names():
+    workflow = (ROOT / ".github/workflows/release.yml").read_text()
+    (folder,) = set(re.findall(r"PYTHONPATH=(\S+) \S+ -m raftsafe.install.release", workflow))
+    command = [sys.executable, "-S", "-m", "raftsafe.install.release", "--help"]
+    done = subprocess.run(command, cwd=ROOT, env={"PYTHONPATH": folder}, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.slow
+def test_a_module_in_the_working_directory_does_not_replace_a_tool(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("PYTHONSAFEPATH", raising=False)
+    (tmp_path / "venv.py").write_text("raise SystemExit('imported from the working directory')")
+    (tmp_path / "empty.lock").touch()
+    assert (install_locked(tmp_path / "empty.lock", tmp_path / "tools") / "pip").exists()
 
 
 def test_the_released_manual_names_the_released_applier(tmp_path):

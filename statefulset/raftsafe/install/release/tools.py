@@ -40,6 +40,6 @@ def run(*command: str | Path, cwd: Path | None = None, env: Mapping[str, str] | 
 
 def install_locked(lock: Path, directory: Path) -> Path:
     """Install the packages of a lock file in a new virtual environment, and return the directory of its programs."""
-    run(sys.executable, "-m", "venv", directory)
+    run(sys.executable, "-P", "-m", "venv", directory)
     run(directory / "bin/pip", "install", "--quiet", "--disable-pip-version-check", "--require-hashes", "-r", lock)
     return directory / "bin"
