@@ -495,8 +495,3 @@ def _variable(pod: MutableDocument, name: str) -> MutableDocument:
         raise ManifestError(f"the container sets {name} {len(entries)} times, not once")
     entry: MutableDocument = entries[0]
     return entry
-
-
-# Released names, which raftsafe itself no longer uses.
-
-Document = MutableDocument

@@ -57,8 +57,3 @@ def _rows(who: str, where: str, role: MutableDocument | None, name: str) -> Iter
             for resource in rule["resources"]
         )
         yield who, where, verbs, what, ",".join(name or '""' for name in rule.get("resourceNames", ())) or "any"
-
-
-# Released names, which raftsafe itself no longer uses.
-
-Document = MutableDocument
