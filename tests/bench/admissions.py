@@ -1,4 +1,4 @@
-"""Measures the CPU time that `safe-control` spends on each new pod, compared with an earlier release.
+"""Measures the CPU time that `safe-control` spends on each new pod, compared with the last release.
 
     python -m tests.bench.admissions [--quick] [--json FILE] [--release COMMIT]
 
@@ -45,7 +45,7 @@ class Plan:
     pods: int = 60
     repetitions: int = 3
     idle_seconds: float = 10.0
-    release: str = "e6555295"
+    release: str = builds.LAST_RELEASE
 
 
 def _pod(labels: dict[str, str]) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Measures what canaries ask of a real API server with thousands of pods, beside release 0.4.0.
+"""Measures what canaries ask of a real API server with thousands of pods, beside the last release.
 
     python -m tests.bench.api_load [--quick] [--json FILE] [--pods N] [--seconds N]
 
@@ -36,7 +36,6 @@ from .rows import cluster
 from .runner import positive, run_rows
 from .table import Line, Sample
 
-RELEASE: Final = "6b76f071"
 NAMESPACES: Final = tuple(f"team-{number}" for number in range(32))
 PODS_PER_WORKLOAD: Final = 20
 TIMEOUT_SECONDS: Final = 120.0
@@ -245,14 +244,14 @@ def run(plan: Plan, said: Callable[[str], None]) -> list[Line]:
         said(f"creating {plan.pods} pods")
         _populate(plane, plan.pods)
         checkout = builds.Build("checkout", {"safe-node": programs.command("safe-node")})
-        for build in (checkout, builds.of_revision(RELEASE, folder / "build")):
+        for build in (checkout, builds.of_revision(builds.LAST_RELEASE, folder / "build")):
             with _running(build, plane) as (http, relay):
                 for row, changes in _scenarios().items():
                     loads[row].append(_measure(http, relay, plane, plan, changes))
                     said(f"{build.name}: {row}: {loads[row][-1]}")
     figures = (("requests", "/s"), ("received", "KiB/s"), ("received in the second half", "KiB/s"))
     return [
-        Line(row, what, unit, Sample.of([own]), Sample.of([old]), "0.4.0")
+        Line(row, what, unit, Sample.of([own]), Sample.of([old]), builds.LAST_RELEASE)
         for row, (ours, theirs) in loads.items()
         for (what, unit), own, old in zip(figures, ours, theirs, strict=True)
     ]

@@ -1,4 +1,4 @@
-"""Measures what a team's large pods and lists cost the programs that all teams share, beside an earlier release.
+"""Measures what a team's large pods and lists cost the programs that all teams share, beside the last release.
 
     python -m tests.bench.large_objects [--quick] [--only REGEX] [--release COMMIT]
 
@@ -26,13 +26,14 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from aiohttp.test_utils import TestClient, TestServer
-from statefulset.injector.server import application
+from raftsafe.control.injector.server import application
 
 from raftsafe.node.kube.kube_api import ApiUnavailable
 
 from ..checkout import ROOT
 from ..fakes import heavy_lists, object_readers
 from ..fakes.large_pods import SHAPES, review_of
+from ..process.upgrade import builds
 
 USUAL_ENTRIES = 10
 REQUEST_BYTES, STORED_BYTES, ANNOTATION_BYTES = 3 << 20, 3 << 19, 256 << 10
@@ -89,7 +90,7 @@ def _peak_mib() -> float:
 
 
 def _work() -> None:
-    """Answer each line of the standard input with a figure, for the release that is first in `sys.path`."""
+    """Answer each line of the standard input with a figure."""
     asyncio.run(_post(json.dumps(review_of(SHAPES["secrets in a template"](1))).encode()))  # finishes the imports
     gc.freeze()  # or each fork would copy all pages in its first collection
     for line in sys.stdin:
@@ -109,12 +110,8 @@ def _work() -> None:
 
 @contextlib.contextmanager
 def _worker(source: Path) -> Iterator[Callable[[str, str], str]]:
-    """Yield a function that measures the release in `source`, with this checkout's tests."""
-    script = (
-        "import sys; sys.path.insert(0, sys.argv[1]); import node, sidecar, statefulset; del sys.path[0]; "
-        "from tests.bench.large_objects import _work; _work()"
-    )
-    command = [sys.executable, "-c", script, str(source)]
+    """Yield a function that measures the commit in `source`, with that commit's own copy of this module."""
+    command = builds.python(source, "-c", "from tests.bench.large_objects import _work; _work()")
     with subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
 
         def measure(program: str, subject: str) -> str:
@@ -160,8 +157,6 @@ def _rows(folder: Path, is_quick: bool, only: str) -> Iterator[tuple[str, str, l
 
 
 def main() -> None:
-    from ..process.upgrade import builds  # not in a worker, whose release may lack what this imports
-
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--quick", action="store_true", help="use small objects instead of those at the limit")
     parser.add_argument("--only", default="", help="measure the rows whose title matches")

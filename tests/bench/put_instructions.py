@@ -1,4 +1,4 @@
-"""Counts the instructions that three nodes execute for a put, beside release 0.3.0.
+"""Counts the instructions that three nodes execute for a put, beside the last release.
 
     python -m tests.bench.put_instructions [--quick] [--json FILE] [--puts N] [--repetitions N]
 
@@ -168,7 +168,7 @@ def run(plan: Plan, progress: Callable[[str], None]) -> list[Line]:
         progress(RELEASE)
         theirs = _measure(builds.of_revision(RELEASE, folder / "build"), folder, plan)
     return [
-        Line("put", label, "1000 instructions", Sample.of(own), Sample.of(old), "0.3.0")
+        Line("put", label, "1000 instructions", Sample.of(own), Sample.of(old), RELEASE)
         for (label, _, _), own, old in zip(ROWS, ours, theirs, strict=True)
     ]
 

@@ -1,4 +1,4 @@
-"""Measures a large cluster: this checkout, release 0.3.0 and etcd, one after another, each with three members.
+"""Measures a large cluster: this checkout, the last release and etcd, one after another, each with three members.
 
     python -m tests.bench.scale [--pods N] [--only SYSTEM]... [--operations | --no-kill] [--profile] [--json FILE]
 
@@ -39,7 +39,7 @@ SYSTEMS: Final[dict[str, Callable[[Path], AbstractContextManager[systems.System]
     ETCD: systems.start_etcd,
 }
 REST_SECONDS: Final = 45
-"""Release 0.3.0 reviews every token once in this time, so a shorter period would miss some of its reviews."""
+"""Long enough to include the periodic work of the nodes."""
 ETCD_REST_SECONDS: Final = 10
 """etcd does no periodic work for a watcher."""
 

@@ -3,7 +3,7 @@
     python -m tests.bench.startup [--quick] [--json FILE] [--only ROW] [--singles N] [--bursts N] [--crowded N] [--held N]
 
 The *twin* has a Kubernetes Secret. The *floor* is the twin with the moved pod's volumes and init containers, which do
-nothing. The *classic* pod is the moved one in `mode: classic`, and the *probe* pod has the startup probe of 0.6.0. Rows:
+nothing. The *classic* pod is the moved one in `mode: classic`, and the *probe* pod has a startup probe instead of the gate. Rows:
 `one` pod, `twenty` at once, the pod of the `django` example, and one pod beside `busy` neighbours. The row `hold` is the
 lasting cost of `hold=yes` for a node with 50 such pods. In the row `release`, the moved pod takes turns with a copy that
 has the last release's sidecar image, which needs the full Git history. Both pods have this release's spec and store.
@@ -102,7 +102,7 @@ class Row:
         current = injected["spec"]["initContainers"][0]["image"]
         pods = {
             MOVED: kinds.with_image(injected, current),
-            LAST_RELEASE: kinds.with_image(injected, last_release.load_sidecar(self._lab, current)),
+            LAST_RELEASE: kinds.with_image(injected, last_release.load_sidecar(self._lab)),
         }
         for pod in pods.values():
             (first,) = self._starter.start(pod, self._machines[-1:])  # reads the image into the page cache

@@ -3,7 +3,7 @@
     python -m tests.bench.write [--quick] [--json FILE] [--only ROW]... [--sizes N,N,...] [--repetitions N]
 
 Rows: raft, put, kill, freeze, cut, term, big, growth, apply, restore. `--sizes` sets the numbers of secrets for
-`growth`. `raft` is compared with the released pysyncobj, `put` with Debian's etcd, and `restore` with release 0.2.0
+`growth`. `raft` is compared with the released pysyncobj, `put` with Debian's etcd, and `restore` with the last release
 from the Git history. Run it on an idle host. As root, it installs wrk, etcd-server and iptables if they are missing.
 `--quick` is too short for reliable figures. The exit code is 0 whatever the figures are, and 1 if a row could not be
 measured.

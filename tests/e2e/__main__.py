@@ -1,6 +1,6 @@
 """Runs the end-to-end tests in the cluster of KUBECONFIG, or else in temporary labs.
 
-Other arguments go to pytest. Exit code 3: this host cannot run the lab, or the clone lacks the older release.
+Other arguments go to pytest. Exit code 3: this host cannot run the lab, or the clone lacks the last release.
 """
 
 import argparse
@@ -64,27 +64,27 @@ def execute(run: Run, arguments: list[str], env: dict[str, str], archives: list[
         return subprocess.run(command, cwd=host.ROOT, env=env, check=False).returncode == 0
 
 
-def first_chart(folder: Path, env: dict[str, str]) -> list[Path]:
-    """The images of the first release with a chart, on today's dependencies. Adds its `safe` to `env`."""
+def old_chart(folder: Path, env: dict[str, str]) -> list[Path]:
+    """The images of the last release, on today's dependencies. Adds its `safe` to `env`."""
     if not all(each.exists() for each in host.HELM.values()):
         raise host.UnavailableError("the Helm tests need Helm 3 and 4 (`tests/lab/install`)")
     try:
-        env["RAFTSAFE_FIRST_CHART"] = shlex.join(builds.of_revision(builds.FIRST_CHART, folder).commands["safe"])
+        env["RAFTSAFE_OLD_CHART"] = shlex.join(builds.of_revision(builds.LAST_RELEASE, folder).commands["safe"])
     except builds.Missing as missing:
-        raise host.UnavailableError(f"the first chart is not available: {missing}") from None
+        raise host.UnavailableError(f"the last release is not available: {missing}") from None
     return images.patched(folder / "images", folder / "source")
 
 
 def main() -> int:
     parser = argparse.ArgumentParser("python -m tests.e2e", description=__doc__, allow_abbrev=False)
-    parser.add_argument("--upgrade", action="store_true", help="upgrade an installation of an older version")
-    parser.add_argument("--from", dest="revision", metavar="REV", help=f"that version (default: {builds.FIRST})")
+    parser.add_argument("--upgrade", action="store_true", help="upgrade an installation of the last release")
+    parser.add_argument("--from", dest="revision", metavar="REV", help="upgrade from this commit instead")
     parser.add_argument("--quick-images", action="store_true", help="put today's code on top of earlier images")
     parser.add_argument(
         "--only", action="append", choices=RUNS, help="repeatable; default: all, or main with -k, --upgrade or --from"
     )
     asked, arguments = parser.parse_known_args()
-    revision = asked.revision or (builds.FIRST if asked.upgrade else "")
+    revision = asked.revision or (builds.LAST_RELEASE if asked.upgrade else "")
     chosen = asked.only or (["main"] if revision or any(each.startswith("-k") for each in arguments) else RUNS)
     own_cluster = not os.environ.get("KUBECONFIG")
     if own_cluster:
@@ -109,7 +109,7 @@ def main() -> int:
         for name in (each for each in RUNS if each in chosen):
             began = time.monotonic()
             try:
-                older = first_chart(folder / "first-chart", env) if name == "helm" and own_cluster else []
+                older = old_chart(folder / "old-chart", env) if name == "helm" and own_cluster else []
                 code = int(not execute(RUNS[name], arguments, env, archives + older))  # pytest has a code 3 too
             except host.UnavailableError as error:
                 print(error, file=sys.stderr)

@@ -1,6 +1,6 @@
 """The chart's lifecycle on a real cluster, with Helm 4 and Helm 3. Each test depends on the previous one.
 
-Run it with `tox run -e e2e -- --only helm`. It needs an empty lab that also has the images of 0.2.0.
+Run it with `tox run -e e2e -- --only helm`. It needs an empty lab that also has the images of the last release.
 """
 
 import json
@@ -14,13 +14,13 @@ import pytest
 from raftsafe.control.controller.webhook import API_GROUP
 from raftsafe.version import VERSION
 
-from ..lab import host
+from ..lab import host, images
 from .documents import APP, SAFE, STORE, is_ready, workload
 from .driver import PATIENCE, SET, Driver, said
 from .steps import WAITS, injected, uids
 
-OLD = shlex.split(os.environ.get("RAFTSAFE_FIRST_CHART", ""))
-"""The `safe` of 0.2.0."""
+OLD = shlex.split(os.environ.get("RAFTSAFE_OLD_CHART", ""))
+"""The `safe` of the last release."""
 pytestmark = pytest.mark.skipif(not OLD, reason="needs the lab of `tox run -e e2e -- --only helm`")
 WAIT = ("--wait", f"--timeout={PATIENCE:g}s")
 ARGO = ("--server-side", "--field-manager=argocd-controller", "--force-conflicts", "-f", "-")
@@ -34,7 +34,6 @@ VALUES = {
         "backup": {"schedule": "@yearly"},
         "nodeSelector": {"pool": "store"},
         "tolerations": [{"key": "pool", "operator": "Exists"}],
-        "node": {"extraEnv": [{"name": "SAFE_LEVEL_AFTER", "value": "1"}]},
     },
 }
 
@@ -43,7 +42,7 @@ VALUES = {
 def charts(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with the charts `old` and `new`, and `parent`, which depends on the new one."""
     folder = tmp_path_factory.mktemp("charts")
-    host.run(*OLD, "install", "--chart", folder / "old")
+    host.run(*OLD, "install", "--chart", folder / "old", *images.install_options(images.OLD_TAG))
     host.run(*SAFE, "install", "--chart", folder / "new")
     shutil.copytree(folder / "new", folder / "parent" / "charts" / "raftsafe")
     dependency = {"name": "raftsafe", "version": VERSION, "alias": "store", "condition": "store.enabled"}
@@ -58,13 +57,12 @@ def helm(major: int, verb: str, *words: str | Path) -> str:
     return host.run(host.HELM[major], verb, "raftsafe", *words, "--namespace", STORE)
 
 
-def runs(driver: Driver, version: str) -> None:
-    """Right after `helm --wait`, every node is ready with that version, and the secret is still there."""
+def runs(driver: Driver, tag: str) -> None:
+    """Right after `helm --wait`, every node is ready with that image tag, and the secret is still there."""
     found = [(each["spec"]["containers"][0]["image"], is_ready(each)) for each in driver.pods().values()]
-    assert found == 3 * [(f"localhost/raftsafe/node:{version}", True)]
-    has_class = version == VERSION
-    assert (driver.api.get(PRIORITY) is not None) == has_class
-    assert {each["spec"]["priority"] for each in driver.pods().values()} == {1_000_000_000 if has_class else 0}
+    assert found == 3 * [(f"localhost/raftsafe/node:{tag}", True)]
+    assert driver.api.get(PRIORITY) is not None
+    assert {each["spec"]["priority"] for each in driver.pods().values()} == {1_000_000_000}
     assert driver.safe("get", f"{APP}/db", "--reveal", account="") == "kept"
 
 
@@ -74,7 +72,7 @@ def uninstall(driver: Driver, major: int, *flags: str) -> None:
     assert driver.api.get(HOOKS) is None and driver.api.get(SET) is None and driver.api.get(PRIORITY) is None
 
 
-def test_upgrade_from_0_2_0_with_reused_values_and_backups(driver: Driver, charts: Path) -> None:
+def test_upgrade_from_the_last_release_with_reused_values_and_backups(driver: Driver, charts: Path) -> None:
     helm(4, "install", charts / "old", "--create-namespace", *WAIT)
     driver.safe("put", f"{APP}/db", "--for", f"{APP}/*", "--timeout", "120", stdin=b"kept", account="")
     helm(4, "upgrade", charts / "new", "--reuse-values", "--set", "backup.schedule=@yearly", *WAIT)
@@ -82,9 +80,9 @@ def test_upgrade_from_0_2_0_with_reused_values_and_backups(driver: Driver, chart
     assert driver.api.get(BACKUPS)["status"]["phase"] == "Bound"
 
 
-def test_rollback_before_the_level_rises(driver: Driver) -> None:
+def test_rollback(driver: Driver) -> None:
     helm(4, "rollback", "1", *WAIT)
-    runs(driver, "0.2.0")
+    runs(driver, images.OLD_TAG)
 
 
 def test_uninstall_keeps_the_backups(driver: Driver) -> None:
@@ -121,25 +119,6 @@ def test_server_side_apply_shows_no_drift(driver: Driver, charts: Path) -> None:
     driver.until(restored, "safe-control has recreated the webhook configuration")
     host.run("kubectl", "diff", *ARGO, stdin=text)
     assert uids(driver) == before
-
-
-def test_rollback_after_the_level_has_risen_stops_at_one_node(driver: Driver, charts: Path) -> None:
-    def has_risen() -> bool:
-        nodes = json.loads(driver.safe("status", "--json", account=""))["nodes"]
-        return all(node["level"] == node["newest_level"] for node in nodes)
-
-    driver.until(has_risen, "the level has risen")
-    helm(3, "rollback", "1")
-
-    def refuses() -> bool:
-        pod = driver.api.get(f"/api/v1/namespaces/{STORE}/pods/safe-2")
-        return bool(pod) and ":0.2.0" in pod["spec"]["containers"][0]["image"] and "level" in driver.log(pod)
-
-    driver.until(refuses, "the first node of 0.2.0 refuses the data")
-    driver.safe("put", f"{APP}/meanwhile", "--timeout", "120", stdin=b"written", account="")
-    assert [name for name, pod in driver.pods().items() if not is_ready(pod)] == ["safe-2"]
-    helm(3, "upgrade", charts / "parent", *WAIT)
-    runs(driver, VERSION)
 
 
 def test_uninstall_leaves_no_webhook(driver: Driver) -> None:

@@ -1,7 +1,7 @@
-"""Upgrades an installation of an earlier release by applying this version's manifests, as the manual describes.
+"""Upgrades an installation of the last release by applying this version's manifests, rolls it back, and upgrades it again.
 
 It replaces test_life.py if RAFTSAFE_UPGRADE_FROM names the `safe` of that release. That release's images must be loaded
-under the names in its manifests. Each test depends on the previous one.
+as localhost/raftsafe/NAME:old. Each test depends on the previous one.
 """
 
 import json
@@ -15,6 +15,7 @@ import yaml
 
 from raftsafe.kube.api import Document
 
+from ..lab import images
 from .documents import APP, IMAGES, SAFE, folder, installation, is_ready, printed, workload
 from .driver import PODS, REASON, Driver, said
 from .steps import begins, uids, uninstalls_completely
@@ -57,40 +58,62 @@ def rotates(driver: Driver, number: int) -> float:
     return seconds
 
 
+def old_installation(driver: Driver) -> list[Document]:
+    return printed(OLD, *images.install_options(images.OLD_TAG), *driver.storage.options)
+
+
+def replaces_nodes(driver: Driver, documents: list[Document], number: int) -> int:
+    """Apply manifests, and write the values after `number` until all nodes are replaced. Return the last value."""
+    old_nodes, first = uids(driver), number
+    driver.install(documents)
+    began, slowest = time.monotonic(), 0.0
+    while uids(driver) & old_nodes:
+        number += 1
+        slowest = max(slowest, rotates(driver, number))
+        there = [each for each in driver.pods().values() if is_ready(each)]
+        assert len(there) >= 2, f"only {len(there)} nodes are ready"
+    driver.wait_ready(3, old_nodes)
+    said(f"{number - first} writes in {time.monotonic() - began:.0f} s, none failed, the slowest took {slowest:.1f} s")
+    return number
+
+
+def node_images(driver: Driver) -> set[str]:
+    return {image(each, "node") for each in driver.pods().values()}
+
+
 @pytest.fixture(scope="module")
 def before() -> dict[str, Any]:
     """What a later test has to know of an earlier one."""
     return {}
 
 
-def test_the_earlier_release_is_used(driver: Driver, before: dict[str, Any]) -> None:
+def test_the_last_release_is_used(driver: Driver, before: dict[str, Any]) -> None:
     driver.program = OLD
-    begins(driver, documents := printed(OLD, *driver.storage.options))
-    (nodes,) = (each for each in documents if each["kind"] == "StatefulSet")
-    assert image(nodes["spec"]["template"], "node") != IMAGES["node"]
+    begins(driver, old_installation(driver))
     driver.safe("put", f"{APP}/db", "--for", f"{APP}/*", stdin=b"1")
     driver.make(workload("Deployment", "web", ["python3", "-c", WATCHES]))
     rotates(driver, 2)
     text = driver.safe("seal", f"{APP}/sealed", "--for", f"{APP}/web", stdin=b"sealed before")
     before["sealed"] = driver.make(yaml.safe_load(text))
     driver.arrives(driver.app_pod("web"), "sealed", "sealed before")
-    before["web"], before["nodes"] = app(driver), uids(driver)
+    before["web"], before["number"] = app(driver), 2
     assert image(before["web"], "raftsafe-sidecar") != IMAGES["sidecar"]
 
 
 def test_nodes_are_replaced_one_at_a_time_while_it_is_written(driver: Driver, before: dict[str, Any]) -> None:
     driver.program = SAFE
-    driver.install(installation(*driver.storage.options))
-    began, slowest, number = time.monotonic(), 0.0, 2
-    while uids(driver) & before["nodes"]:
-        number += 1
-        slowest = max(slowest, rotates(driver, number))
-        there = [each for each in driver.pods().values() if is_ready(each)]
-        assert len(there) >= 2, f"only {len(there)} nodes are ready"
-    driver.wait_ready(3, before["nodes"])
-    said(f"{number - 2} writes in {time.monotonic() - began:.0f} s, none failed, the slowest took {slowest:.1f} s")
-    assert {image(each, "node") for each in driver.pods().values()} == {IMAGES["node"]}
-    before["number"] = number
+    before["number"] = replaces_nodes(driver, installation(*driver.storage.options), before["number"])
+    assert node_images(driver) == {IMAGES["node"]}
+
+
+def test_the_rollback_works_in_the_same_way(driver: Driver, before: dict[str, Any]) -> None:
+    before["number"] = replaces_nodes(driver, old_installation(driver), before["number"])
+    assert node_images(driver) == {f"localhost/raftsafe/node:{images.OLD_TAG}"}
+
+
+def test_the_upgrade_works_again_after_the_rollback(driver: Driver, before: dict[str, Any]) -> None:
+    before["number"] = replaces_nodes(driver, installation(*driver.storage.options), before["number"])
+    assert node_images(driver) == {IMAGES["node"]}
 
 
 def test_the_old_sidecar_is_served_by_the_new_nodes(driver: Driver, before: dict[str, Any]) -> None:
@@ -117,7 +140,7 @@ def test_a_new_pod_gets_the_new_sidecar(driver: Driver, before: dict[str, Any]) 
     rotates(driver, before["number"] + 2)
 
 
-def test_what_the_earlier_release_sealed_stays_valid(driver: Driver, before: dict[str, Any]) -> None:
+def test_what_the_last_release_sealed_stays_valid(driver: Driver, before: dict[str, Any]) -> None:
     """The controller opens it again after somebody has put another value: by itself if it has just begun."""
 
     def version() -> int:

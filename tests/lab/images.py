@@ -13,31 +13,46 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
 
+from ..checkout import FOLDERS, source_roots
 from .host import ROOT, LabError, UnavailableError, run
 
 NAMES: Final = ("node", "sidecar", "control", "applier")
-PACKAGES: Final = ("node", "sidecar", "statefulset")
-
-
-def names_in(source: Path) -> list[str]:
-    """Return the images that these sources have. Releases before 0.7.0 lack the applier."""
-    return [name for name in NAMES if (source / "statefulset/raftsafe/install/images" / f"{name}.Dockerfile").exists()]
+OLD_TAG: Final = "old"
+"""The tag of another commit's images. Its version would not do, because that may be the checkout's too."""
+PACKAGES: Final = ("raftsafe", *FOLDERS)
+"""What an image of any commit may have in its site-packages: the one package, or the three of 0.11.0."""
 
 
 def tag_of(name: str, source: Path) -> str:
-    """Return the tag that the image `name` has if it is built from these sources."""
-    return f"localhost/raftsafe/{name}:{_project(source)['version']}"
+    """Return the name and tag that the image `name` gets if it is built from these sources."""
+    return f"localhost/raftsafe/{name}:{_tag(source)}"
+
+
+def install_options(tag: str) -> list[str]:
+    """Return the options with which `safe install` names the images with this tag."""
+    options = {"--image": "node", "--control-image": "control", "--sidecar-image": "sidecar"}
+    return [f"{option}=localhost/raftsafe/{name}:{tag}" for option, name in options.items()]
+
+
+def _tag(source: Path) -> str:
+    return _project(ROOT)["version"] if source == ROOT else OLD_TAG
+
+
+def _recipes(source: Path) -> Path:
+    """Return the folder with the Dockerfiles of these sources. The second is that of 0.11.0."""
+    folder = source / "statefulset/raftsafe/install/images"
+    return folder if folder.is_dir() else source / "statefulset/images"
 
 
 def _project(source: Path) -> dict[str, Any]:
     return tomllib.loads((source / "pyproject.toml").read_text("utf-8"))["project"]
 
 
-def build(source: Path, *options: str, names: Sequence[str] = ()) -> list[str]:
+def build(source: Path, *options: str, names: Sequence[str] = NAMES) -> list[str]:
     """Run the build script of these sources, which may be a release's, by default for all images. Return their tags."""
     ca = ["-c", os.environ["PIP_CERT"]] if os.environ.get("PIP_CERT") else []
-    script = source / "statefulset/raftsafe/install/images/build"
-    return _twice(script, "-b", base_image(source), *ca, *options, *(names or names_in(source))).split()
+    script = _recipes(source) / "build"
+    return _twice(script, "-b", base_image(source), "-t", _tag(source), *ca, *options, *names).split()
 
 
 def from_dockerfile(folder: Path, image: str, *more: str) -> str:
@@ -54,7 +69,7 @@ def saved(image: str, archive: Path) -> Path:
 
 def base_image(source: Path) -> str:
     """Return the name of the Debian image for these sources, and make it if necessary."""
-    folder = source / "statefulset/raftsafe/install/images"
+    folder = _recipes(source)
     (suite,) = re.findall(r"^base=\S+/debian:(\w+)-slim", (folder / "build").read_text(), re.M)
     base = os.environ.get("RAFTSAFE_BASE") or f"localhost/raftsafe/base:{suite}"
     if not os.environ.get("RAFTSAFE_BASE"):
@@ -76,21 +91,21 @@ def _twice(*command: str | Path) -> str:
 def built(folder: Path, source: Path = ROOT) -> list[Path]:
     """The images exactly as users build them."""
     build(source, "-o", str(folder))
-    return [folder / f"{name}.tar" for name in names_in(source)]
+    return [folder / f"{name}.tar" for name in NAMES]
 
 
-def patched(folder: Path, source: Path = ROOT, names: Sequence[str] = ()) -> list[Path]:
+def patched(folder: Path, source: Path = ROOT, names: Sequence[str] = NAMES) -> list[Path]:
     """Images that were built earlier with the same recipes and dependencies, plus a layer with the packages of
-    `source`, whose version they get. Without `names`, these are all of its images."""
+    `source`."""
     project = _project(ROOT)
-    bases = {name: _built_earlier(name, project) for name in names or names_in(source)}
+    bases = {name: _built_earlier(name, project) for name in names}
 
     def one(name: str) -> Path:
         archive, image = folder / f"{name}.tar", tag_of(name, source)
         with _committed(bases[name], archive, image) as (_, root):
             (site,) = root.glob("opt/raftsafe/lib/python3*/site-packages")
             install(name, source, site)
-            _adapt_launchers(source, root / "opt/raftsafe/bin")
+            _adapt_launchers(source, root / "opt/raftsafe")
             for package in (each for each in PACKAGES if (site / each).is_dir()):
                 compiling = ["-m", "compileall", "-q", "--invalidation-mode", "unchecked-hash"]
                 run("chroot", root, "/opt/raftsafe/bin/python", *compiling, f"/{site.relative_to(root)}/{package}")
@@ -101,11 +116,14 @@ def patched(folder: Path, source: Path = ROOT, names: Sequence[str] = ()) -> lis
         return list(pool.map(one, bases))
 
 
-def _adapt_launchers(source: Path, folder: Path) -> None:
-    """Make each program in `folder` call the function that `source` names for it, if that differs from today's."""
+def _adapt_launchers(source: Path, prefix: Path) -> None:
+    """Make each program below `prefix` call the function that `source` names for it, if that differs from today's."""
     todays_targets = _project(ROOT)["scripts"]
     for program, target in _project(source)["scripts"].items():
-        launcher = folder / program
+        # The sidecar's image has a shell script in bin/, which runs the launcher in libexec/.
+        launcher = prefix / "libexec" / program
+        if not launcher.exists():
+            launcher = prefix / "bin" / program
         if not launcher.exists() or target == todays_targets.get(program):
             continue
         interpreter_line = launcher.read_text("utf-8").splitlines()[0]
@@ -117,7 +135,7 @@ def _adapt_launchers(source: Path, folder: Path) -> None:
 def _built_earlier(name: str, project: dict[str, Any]) -> str:
     """Return an image with today's recipe and dependencies, and build it if there is none."""
     others = set(NAMES) - {name}
-    recipes = sorted(each for each in (ROOT / "statefulset/raftsafe/install/images").iterdir() if each.is_file())
+    recipes = sorted(each for each in _recipes(ROOT).iterdir() if each.is_file())
     digest = hashlib.sha256(json.dumps(project).encode())
     digest.update(b"".join(each.read_bytes() for each in recipes if each.stem not in others))
     prefix = f"localhost/raftsafe-lab/{digest.hexdigest()[:12]}"
@@ -129,13 +147,13 @@ def _built_earlier(name: str, project: dict[str, Any]) -> str:
 
 def install(name: str, source: Path, site: Path) -> None:
     """Put into `site` the parts of raftsafe that the image `name` has if it is built from `source`."""
-    prune = source / "statefulset/raftsafe/install/images/prune"
-    # Before 0.7.0, only the sidecar's image left anything out.
-    for package in ("sidecar",) if name == "sidecar" and not prune.exists() else PACKAGES:
+    for package in PACKAGES:
         shutil.rmtree(site / package, ignore_errors=True)
-        shutil.copytree(source / package, site / package, ignore=shutil.ignore_patterns("__pycache__"))
-    if prune.exists():
-        run(prune, name, site)
+    for root in source_roots(source):
+        for package in ("raftsafe",) if root != source else FOLDERS:
+            without_bytecode = shutil.ignore_patterns("__pycache__")
+            shutil.copytree(root / package, site / package, ignore=without_bytecode, dirs_exist_ok=True)
+    run(_recipes(source) / "prune", name, site)
 
 
 def static(archive: Path, image: str, program: str, code: str, *config: str) -> Path:

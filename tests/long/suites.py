@@ -6,19 +6,6 @@ from typing import Final
 LAB: Final = "tests/lab/install"
 KMS: Final = "tests/lab/kms/install"
 INTEGRATIONS: Final = "tests/process/integrations/install"
-RELEASES: Final = (
-    "c4a5339",
-    "da1cc55",
-    "4404b8ab",
-    "6b76f071",
-    "e6555295",
-    "3639166c",
-    "ad9cab23",
-    "e219d480",
-    "c263f047",
-    "75136d8d",
-)
-"""The commit of each release, oldest first."""
 OLDEST_KUBERNETES: Final = "1.30"
 """The oldest version that the chart accepts."""
 
@@ -38,10 +25,7 @@ class Suite:
 
 SUITES: Final = (
     Suite("e2e", installers=(LAB, KMS)),
-    *(
-        Suite(f"e2e-from-{release}", f"--from {release}", (LAB,), environment="e2e")
-        for release in (RELEASES[0], RELEASES[1], RELEASES[-1])
-    ),
+    Suite("e2e-upgrade", "--upgrade", (LAB,), environment="e2e"),
     Suite("applications", installers=(LAB, INTEGRATIONS)),
     Suite("shop", installers=(LAB,)),
     Suite("e2e-on-oldest", "--only main", (LAB,), environment="e2e", kubernetes=OLDEST_KUBERNETES),
@@ -58,8 +42,7 @@ SUITES: Final = (
     Suite("behavior", "--seed {seed} --scripts {seeds} --pods 1500", (LAB,), seeds=300),
     Suite("fuzz"),
     Suite("logins", "--jobs 2"),
-    *map(Suite, ("exhaustive", "mutation", "daytwo", "delivery", "canary", "rotation", "soak")),
-    *(Suite(f"upgrade-from-{release}", f"--from {release}", environment="upgrade") for release in RELEASES),
+    *map(Suite, ("exhaustive", "mutation", "daytwo", "delivery", "canary", "rotation", "soak", "upgrade")),
     Suite("lowest"),
     Suite("benchmarks", installers=(LAB,)),
     *(Suite(f"bench-{name}", "--quick", (LAB,)) for name in ("control", "admissions", "startup", "api")),

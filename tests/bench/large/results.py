@@ -4,9 +4,10 @@ import dataclasses
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from ...process.upgrade.builds import LAST_RELEASE
+
 CHECKOUT: Final = "checkout"
-RELEASE: Final = "4404b8ab"
-"""Release 0.3.0."""
+RELEASE: Final = LAST_RELEASE
 ETCD: Final = "etcd"
 TARGET_PODS: Final = 10_000
 """The size for which the target ratios are set."""

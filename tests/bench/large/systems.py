@@ -152,7 +152,7 @@ def _machine(number: int) -> str:
 
 
 class ReleaseCluster(DevCluster):
-    """A development cluster whose nodes are those of an earlier release, with an identity that it has created."""
+    """A development cluster whose nodes are those of any build, with an identity that it has created."""
 
     def __init__(self, build: builds.Build, folder: Path, options: Options = cluster.OPTIONS) -> None:
         super().__init__(dataclasses.replace(options, keep=folder))

@@ -1,6 +1,6 @@
-"""Row `restore`: the CPU time of `safe backup restore`, beside that of release 0.2.0.
+"""Row `restore`: the CPU time of `safe backup restore`, beside that of the last release.
 
-Each release runs its own command against three new nodes of its own. Both restore the same backup, which 0.2.0 takes.
+Each release runs its own command against three new nodes of its own. Both restore the same backup, which the old one takes.
 Secrets that were written together, by `safe apply`, are restored together, so there are two backups.
 """
 
@@ -98,7 +98,7 @@ class Store(DevCluster):
 def run(plan: Plan, said: Callable[[str], None]) -> list[Line]:
     with tempfile.TemporaryDirectory() as name:
         try:
-            old = builds.of_revision(builds.FIRST_CHART, Path(name) / "old")
+            old = builds.of_revision(builds.LAST_RELEASE, Path(name) / "old")
         except builds.Missing as reason:
             raise LeftOut(str(reason)) from None
         lines = []
@@ -106,7 +106,7 @@ def run(plan: Plan, said: Callable[[str], None]) -> list[Line]:
             said(f"restore: {plan.applied} secrets, {how}")
             ours, theirs = _compare(plan, old, Path(tempfile.mkdtemp(dir=name)), fill)
             what = f"restore of {plan.applied} secrets that were {how}, CPU time"
-            lines.append(Line("restore", what, "s", ours, theirs, "0.2.0"))
+            lines.append(Line("restore", what, "s", ours, theirs, builds.LAST_RELEASE))
         return lines
 
 

@@ -45,7 +45,7 @@ def classic() -> Document:
 
 
 def with_probe(injected: Document) -> Document:
-    """Return a copy of an injected pod that the startup probe of 0.6.0 holds back, instead of the gate."""
+    """Return a copy of an injected pod that a startup probe holds back, instead of the gate."""
     check = {"exec": {"command": ["env", "SAFE_CHECK_WAIT=5", "safe-sidecar", "check"]}}
     probe = check | {"periodSeconds": 1, "timeoutSeconds": 60, "failureThreshold": 720}
     sidecar = injected["spec"]["initContainers"][0] | {"startupProbe": probe}

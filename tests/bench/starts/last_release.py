@@ -9,7 +9,7 @@ from ...process.upgrade import builds
 from ..runner import LeftOut
 
 
-def load_sidecar(lab: Lab, current_image: str) -> str:
+def load_sidecar(lab: Lab) -> str:
     """Load the image into the lab, and return its name. It is built like the current one, so only the code differs."""
     with tempfile.TemporaryDirectory(prefix="raftsafe-startup-") as temporary:
         folder = Path(temporary)
@@ -17,8 +17,5 @@ def load_sidecar(lab: Lab, current_image: str) -> str:
             source = builds.unpacked(builds.LAST_RELEASE, folder / "source")
         except builds.Missing as error:
             raise LeftOut(str(error)) from None
-        image = images.tag_of("sidecar", source)
-        if image == current_image:
-            raise LeftOut(f"the store's sidecar and the last release's are both called {image}")
         lab.load(*images.patched(folder / "images", source, names=["sidecar"]))
-    return image
+    return images.tag_of("sidecar", source)

@@ -10,10 +10,12 @@ from typing import Final
 
 from raftsafe.install.release.output import IMAGE_LIST, Output
 
+from ...checkout import SOURCE_PATH
 from ...lab import images
 from ...lab.host import ROOT, LabError, run
 
-SCRIPT: Final = ("env", "-C", ROOT, sys.executable, "-m", "raftsafe.install.release")
+SCRIPT: Final = ("env", "-C", ROOT, f"PYTHONPATH={SOURCE_PATH}", sys.executable, "-m", "raftsafe.install.release")
+"""The script releases the repository that it lies in, so an installed copy would not do."""
 STAGGER_SECONDS: Final = 5
 """The builds overlap, so that they get the same Debian packages, but their clocks must differ."""
 

@@ -1,21 +1,15 @@
 """Once a secret is marked with --always-canary, a wrong key fails no request, although its write asks for no canary."""
 
-import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
-from ...process.upgrade import builds
 from . import sharing
 from .environment import UNDONE
 from .outcomes import assert_nothing_failed
 from .release import HELM_TIMEOUT, Release, Source, verify
 from .shop import Shop
-
-WITHOUT_ALWAYS_CANARY = "75136d8d"
-"""0.10.0."""
 
 
 def install_marked(shop: Shop) -> Release:
@@ -42,18 +36,6 @@ def test_marked_secret(shop: Shop, command: str):
     release = install_marked(shop)
     with contained_wrong_key(shop, release) as key:
         shop.ci.must(f"safe {command} {release.secret}", stdin=key)
-
-
-def test_marked_secret_and_an_older_safe(shop: Shop, tmp_path: Path):
-    try:
-        old = builds.of_revision(WITHOUT_ALWAYS_CANARY, tmp_path / "old")
-    except builds.Missing as missing:
-        pytest.skip(str(missing))
-    release = install_marked(shop)
-    with contained_wrong_key(shop, release) as key:
-        put = shop.ci.run(f"{shlex.join(old.commands['safe'])} put {release.secret}", stdin=key)
-        assert put.code == 0
-        assert "is tried in a canary" in put.stderr
 
 
 def test_marked_safesecret(shop: Shop):

@@ -5,7 +5,7 @@ numbers. Canaries end only by a command, and no value is generated. A real API s
 also under LimitRanges and quotas that are nearly full. A pod that the old one admitted must still be admitted, get its
 secrets and wait for them. No pod runs, so its spec shows that it waits.
 
-Both commits must be 0.3.0 or later, whose Python names it uses to start a webhook.
+Each commit starts its programs with its own node_main.py, webhook_main.py and forked.py, which know its Python names.
 
 Exit code 1 if there is a difference that allowed.py does not list. Exit code 3: the clone lacks a commit, or the host
 the programs of tests/lab/install.

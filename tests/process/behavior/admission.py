@@ -16,9 +16,9 @@ from raftsafe.install import manifests
 from ...fakes.reserved_port import reserved_port
 from ..integrations.control_plane import ControlPlane, control_plane
 from ..integrations.programs import HOST, serving, until
+from ..upgrade import builds
 from . import admitted, pods
 from .pods import Case, Document
-from .programs import python
 
 PROGRAMS: Final = ("etcd", "kube-apiserver", "kubectl")
 LABEL: Final = "injector"
@@ -131,7 +131,7 @@ def webhook(plane: ControlPlane, side: str, source: Path) -> Iterator[None]:
         hook["clientConfig"] = {"url": url, "caBundle": base64.b64encode(plane.ca_file.read_bytes()).decode()}
         hook.setdefault("objectSelector", {}).setdefault("matchLabels", {})[LABEL] = side
         hook["timeoutSeconds"] = 30
-    command = python(source, Path(__file__).with_name("webhook_main.py"), port, admitted.IMAGE, plane.url)
+    command = builds.python(source, source / "tests/process/behavior/webhook_main.py", port, admitted.IMAGE, plane.url)
 
     def is_ready() -> bool:
         with contextlib.suppress(httpx.TransportError):

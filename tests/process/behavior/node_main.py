@@ -1,4 +1,4 @@
-"""The `safe-node` of the commit in PYTHONPATH, whose canaries end only by a command.
+"""The `safe-node` of this commit, whose canaries end only by a command.
 
 Otherwise timing would decide which pod has the value on trial. tests/process/product covers the waves.
 """

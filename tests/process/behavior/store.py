@@ -7,14 +7,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from raftsafe.dev.harness import silent
-from raftsafe.dev.programs import MODULES
 
 from ...fakes.forked import Forking
 from ...waiting import until
+from ..upgrade import builds
 from ..upgrade.api import Client, Refused
-from ..upgrade.builds import Build
 from ..upgrade.cluster import PATIENCE, Cluster
-from .programs import python
 from .scripts import BACKUP, NAME, Command
 
 PODS: Final = {"web": "demo", "job": "other"}
@@ -50,10 +48,10 @@ class Store(Cluster):
 
     def __init__(self, source: Path, folder: Path) -> None:
         """`source` has the files of the commit."""
-        commands = {name: python(source, "-m", module) for name, module in MODULES.items()}
-        commands["safe-node"] = python(source, Path(__file__).with_name("node_main.py"))
+        commands = {name: builds.command(source, name) for name in ("safe", "safe-sidecar")}
+        commands["safe-node"] = builds.python(source, source / "tests/process/behavior/node_main.py")
         folder.mkdir()
-        super().__init__(Build(source.name, commands), folder, silent, nodes=1)
+        super().__init__(builds.Build(source.name, commands), folder, silent, nodes=1)
         self._source, self._folder = source, folder
         self._numbers = itertools.count(1)
         self._name = NAME
@@ -64,7 +62,7 @@ class Store(Cluster):
         return {"SAFE_ADMIN_RATE": "100000"}
 
     def start(self) -> None:
-        self._safe = Forking(self._source)
+        self._safe = Forking(builds.python(self._source, self._source / "tests/fakes/forked.py"))
         self._closing.callback(self._safe.stop)
         super().start()
         self._api = Client(self.access())

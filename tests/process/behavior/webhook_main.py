@@ -1,4 +1,4 @@
-"""Serves the webhook of the commit in PYTHONPATH on loopback, in a subfolder of a ControlPlane's.
+"""Serves the webhook of this commit on loopback, in a subfolder of a ControlPlane's.
 
 The arguments are the port, the sidecar's image, and the API server's URL.
 """
@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from aiohttp import web
-from statefulset.injector.server import application
+from raftsafe.control.injector.server import application
 
 from raftsafe.control.injector import policies
 from raftsafe.control.injector.patch import InjectorSettings

@@ -7,12 +7,10 @@ import signal
 import pytest
 
 from ...waiting import until
-from ..upgrade import builds
 from ..upgrade.cluster import NEW, Cluster
 from .patience import PATIENCE
 
 pytestmark = pytest.mark.slow
-WITHOUT_WRITE_TIMES = "75136d8d"
 
 
 class Store(Cluster):
@@ -28,15 +26,10 @@ class Store(Cluster):
         self.wait_ready(self.names, PATIENCE)
 
 
-@pytest.fixture(params=["new", "old"])
-def store(request, tmp_path):
+@pytest.fixture
+def store(tmp_path):
     (tmp_path / "store").mkdir()
     with Store(NEW, tmp_path / "store", lambda _: None, nodes=1) as started:
-        if request.param == "old":
-            try:
-                started.builds["sidecar-web"] = builds.of_revision(WITHOUT_WRITE_TIMES, tmp_path / "old")
-            except builds.Missing as missing:
-                pytest.skip(str(missing))
         yield started
 
 

@@ -16,13 +16,13 @@ import trustme
 from raftsafe.dev import programs
 from raftsafe.dev.harness import DevCluster, Options
 
+from ...checkout import ROOT, SOURCE_PATH
 from ...fakes.node_rights import Api
 from . import tracer
 from .patience import PATIENCE, poll
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).parents[3]
 PAGE = (ROOT / "docs/internals/auditing.md").read_text("utf-8")
 GENERATOR = "Traced[0-9]{24}"
 """A pattern of --generate. As a regular expression, it matches its values but not itself."""
@@ -43,7 +43,7 @@ def trace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Call
         log = tmp_path / "holders"
         log.mkdir()
         shutil.copy(tracer.__file__, tmp_path / "sitecustomize.py")
-        monkeypatch.setenv("PYTHONPATH", f"{tmp_path}{os.pathsep}{ROOT}")
+        monkeypatch.setenv("PYTHONPATH", f"{tmp_path}{os.pathsep}{SOURCE_PATH}")
         monkeypatch.setenv("TRACE_PATTERN", b"|".join(expressions).hex())
         monkeypatch.setenv("TRACE_ROOT", str(ROOT))
         monkeypatch.setenv("TRACE_LOG", str(log))

@@ -13,7 +13,7 @@ from raftsafe.dev.processes import bound
 
 from ... import waiting
 from ...fakes.reserved_port import reserved_port
-from .programs import HOST, PATIENCE, ROOT
+from .programs import HOST, PATIENCE
 
 OWN_PASSWORD = "the applier's own"
 Login = tuple[str, str]
@@ -68,7 +68,7 @@ def running(secrets: Path, *, program: tuple[str, ...] = ("-m", "raftsafe.applie
     port = reserved_port()
     with tempfile.TemporaryDirectory() as home:
         log = Path(home) / "log"
-        env = {"HOME": home, "PYTHONPATH": ROOT, "SECRETS_DIR": secrets, "LISTEN_PORT": port, **env}
+        env = {"HOME": home, "SECRETS_DIR": secrets, "LISTEN_PORT": port, **env}
         with log.open("wb") as out:
             variables = {name: str(value) for name, value in env.items()}
             process = subprocess.Popen(bound([sys.executable, *program]), env=variables, stdout=out, stderr=out)

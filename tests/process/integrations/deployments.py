@@ -2,7 +2,6 @@
 
 import contextlib
 import itertools
-import shlex
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +18,7 @@ from ...lab import host
 from .clusters import reconciler, repeating
 from .control_plane import Store, control_plane
 from .kubelet import as_pod
-from .programs import ROOT, need, serving, shell, until
+from .programs import need, serving, shell, until
 
 CONTROLLERS = """kube-controller-manager --kubeconfig=kubeconfig --leader-elect=false --secure-port=0
     --flex-volume-plugin-dir=plugins --controllers=garbagecollector,namespace"""
@@ -46,11 +45,7 @@ class Site:
 def running_site(folder):
     need("kube-controller-manager", *map(str, host.HELM.values()))
     with control_plane(folder) as plane:
-        policies = [
-            each
-            for each in plane.install(f"PYTHONPATH={shlex.quote(str(ROOT))} safe install")
-            if "ValidatingAdmissionPolicy" in each["kind"]
-        ]
+        policies = [each for each in plane.install("safe install") if "ValidatingAdmissionPolicy" in each["kind"]]
         (folder / "policies.yaml").write_text(yaml.safe_dump_all(policies))
         plane.shell("kubectl apply -f policies.yaml")
         with (
@@ -120,7 +115,7 @@ class Team:
     def run(self, script, check=True):
         helms = {f"HELM{major}": path for major, path in host.HELM.items()}
         env = {"KUBECONFIG": self.site.plane.kubeconfig, "NS": self.namespace, "HELM_NAMESPACE": self.namespace}
-        return shell(script, self.folder, check=check, PYTHONPATH=ROOT, **env, **helms)
+        return shell(script, self.folder, check=check, **env, **helms)
 
     def run_without_control(self, script):
         """Keep safe-control stopped until the script has ended, or has had its head start."""

@@ -21,7 +21,7 @@ from ...lab import host
 from ..cluster.webhook import serving
 from . import kubelet
 from .control_plane import ISSUER, ControlPlane, Store, control_plane
-from .programs import PATH, ROOT, need, shell, until
+from .programs import PATH, need, shell, until
 
 PLAIN_POD = {"containers": [{"name": "app", "image": "app"}]}
 
@@ -79,7 +79,7 @@ class Terminal:
 
     def run(self, script: str, code: int | None = 0) -> str:
         """Return all that the script prints. With None, any exit code is accepted."""
-        env = {"KUBECONFIG": self.folder / "kubeconfig", "PYTHONPATH": ROOT, "PATH": self.bin, "COLUMNS": 500}
+        env = {"KUBECONFIG": self.folder / "kubeconfig", "PATH": self.bin, "COLUMNS": 500}
         done = shell(f"exec 2>&1; {script}", self.folder, check=False, **env)
         assert code in (None, done.returncode), f"{script}\n{done.stdout}"
         return done.stdout

@@ -14,12 +14,12 @@ LEFT_ALONE = "warning: a login from an earlier release differs from the original
 
 
 def program_of(commit, tmp_path_factory):
-    """Return the variables that select an old program."""
+    """Return the arguments of `running` that select an old program."""
     try:
         source = builds.unpacked(commit, tmp_path_factory.mktemp("released") / "source")
     except builds.Missing as error:
         pytest.skip(str(error))
-    return {"PYTHONPATH": source, "PYTHONSAFEPATH": 1}
+    return {"program": ("-P", "-m", builds.module_of(source, "safe-applier")), "PYTHONPATH": source}
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ from raftsafe.install import manifests
 from raftsafe.install.chart.write import write
 from raftsafe.version import VERSION
 
-from ...lab import host
+from ...lab import host, images
 from ..upgrade import builds
 from .control_plane import control_plane
 from .helm_cluster import ARGO, CA, HELM_VERSIONS, HOOKS, Cluster, injection_timeout
@@ -46,20 +46,20 @@ def charts(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def old_chart(charts):
+    """The chart of the last release, whose images have the tag `old`."""
     try:
-        safe = builds.of_revision(builds.FIRST_CHART, charts / "build").commands["safe"]
+        source = builds.unpacked(builds.LAST_RELEASE, charts / "source")
     except builds.Missing as missing:
         pytest.skip(str(missing))
-    host.run(*safe, "install", "--chart", charts / "old", "--backup", "@daily")
+    options = ("--chart", charts / "old", "--backup", "@daily", *images.install_options(images.OLD_TAG))
+    host.run(*builds.command(source, "safe"), "install", *options)
     return charts / "old"
 
 
 @pytest.mark.parametrize("major", HELM_VERSIONS)
-def test_helm_upgrades_from_0_2_0_and_rolls_back(cluster, charts, old_chart, major):
+def test_helm_upgrades_from_the_last_release_and_rolls_back(cluster, charts, old_chart, major):
     cluster.helm(major, "install", "safe", old_chart, "--set", "replicas=5")
     cluster.keep()
-    # Here the controller runs as an administrator. With the role of 0.2.0, it could not have created this.
-    cluster.api.delete(VALIDATING_HOOKS)
     for chart, seconds in (("new", TIMEOUT), ("later", LATER_TIMEOUT)):
         assert "5 nodes" in cluster.helm(major, "upgrade", "safe", charts / chart, "--reuse-values")
         assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({VERSION}, seconds, 4)
@@ -67,8 +67,7 @@ def test_helm_upgrades_from_0_2_0_and_rolls_back(cluster, charts, old_chart, maj
     pinned = ("--reuse-values", "--set", "images.node=r.example/node:fix", "--dry-run=server")
     assert "WARNING: images.node pins" in cluster.helm(major, "upgrade", "safe", charts / "new", *pinned)
     cluster.helm(major, "rollback", "safe", "1")
-    assert cluster.api.get(VALIDATING_HOOKS) is None
-    assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({"0.2.0"}, 5, 1)
+    assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({images.OLD_TAG}, TIMEOUT, 4)
 
 
 @pytest.mark.parametrize("tool", [*HELM_VERSIONS, "server-side apply"])

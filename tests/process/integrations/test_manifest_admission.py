@@ -19,7 +19,7 @@ from ...waiting import until
 from ..cluster.webhook import serving
 from . import kubelet
 from .control_plane import Store, control_plane
-from .programs import ROOT, shell
+from .programs import shell
 
 pytestmark = pytest.mark.slow
 GROUP = "admissionregistration.k8s.io/v1"
@@ -134,7 +134,7 @@ def checked(tmp_path_factory):
     def doctor(documents):
         (folder / "in.yaml").write_text(yaml.safe_dump_all(json.loads(json.dumps(documents))))
         command = "safe --context test doctor --json -f in.yaml || true"
-        done = shell(command, folder, KUBECONFIG=folder / "admin", PYTHONPATH=ROOT)
+        done = shell(command, folder, KUBECONFIG=folder / "admin")
         assert PASSWORD not in done.stdout and not done.stderr
         found = (each for each in json.loads(done.stdout)["checks"] if each["check"] == "admission")
         return [f"{each['level']} {each['what']} -> {each['remedy']}" for each in found]

@@ -8,7 +8,7 @@ from raftsafe.install import installation
 from ...unit.cli.doctor.documents import ALL_KEYS, WEB, manifest
 from . import kubelet
 from .control_plane import Store, control_plane
-from .programs import ROOT, shell
+from .programs import shell
 
 VALUE = "hunter2hunter2"
 SET_UP = f"""
@@ -33,7 +33,7 @@ kubectl -n raftsafe create rolebinding admin --clusterrole raftsafe-connect --se
 def test_team_checks_its_own_namespace(tmp_path):
     def doctor(*arguments, user="team"):
         command = f"safe --context test doctor --json {' '.join(arguments)} || true"
-        printed = shell(command, tmp_path, KUBECONFIG=tmp_path / user, PYTHONPATH=ROOT).stdout
+        printed = shell(command, tmp_path, KUBECONFIG=tmp_path / user).stdout
         assert VALUE not in printed
         return "\n".join(f"{each['level']} {each['check']}: {each['what']}" for each in json.loads(printed)["checks"])
 

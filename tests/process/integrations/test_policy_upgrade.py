@@ -1,10 +1,9 @@
-"""The admission policies on a real API server: an upgrade from 0.7.0, the way back, and the uninstallation.
+"""The admission policies on a real API server: an upgrade from the last release, the way back, and the uninstallation.
 
 No controller runs, so a deleted namespace stays. Each test therefore has a store in another one.
 """
 
 import itertools
-import sys
 
 import pytest
 
@@ -24,8 +23,6 @@ from .programs import need, until
 
 CRD = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/safesecrets.raftsafe.io"
 POD = {"containers": [{"name": "web", "image": "web"}]}
-ADDED = ("raftsafe-orphan", "raftsafe-retain")
-"""The policies that the old release lacks. kubectl leaves them behind, as docs/upgrading.md says."""
 NUMBERS = itertools.count()
 
 
@@ -40,13 +37,12 @@ def plane(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def old_safe(plane):
-    """The command `safe` of 0.7.0. The plane's folder gets the charts `old` and `new`."""
+    """The command `safe` of the last release. The plane's folder gets the charts `old` and `new`."""
     try:
-        source = builds.unpacked("ad9cab23", plane.folder / "source")
+        source = builds.unpacked(builds.LAST_RELEASE, plane.folder / "source")
     except builds.Missing as missing:
         pytest.skip(str(missing))
-    # Compiling a whole build would take longer than these few commands.
-    safe = ("env", "-C", source, sys.executable, "-c", "from raftsafe.cli.__main__ import main; main()")
+    safe = builds.command(source, "safe")
     host.run(*safe, "install", "--restart-workloads", "--chart", plane.folder / "old")
     write(plane.folder / "new", manifests.Options(restart_workloads=True))
     return safe
@@ -88,13 +84,10 @@ class Installation:
     def delete(self, release):
         self.plane.shell(f"kubectl delete --ignore-not-found --wait=false -f {self.file(release)}")
 
-    def specs(self, plural, without=()):
+    def specs(self, plural):
         found = {each["metadata"]["name"]: each for each in self.plane.http.get(f"{HOOKS}/{plural}").json()["items"]}
-        own = [name for name in found if name.endswith(self.namespace) and not name.startswith(without)]
+        own = [name for name in found if name.endswith(self.namespace)]
         return [found[name]["spec"] for name in own]
-
-    def parameters(self):
-        return {each["paramKind"]["kind"] for each in self.specs("validatingadmissionpolicies") if "paramKind" in each}
 
     def wait_until_crd_is_protected(self):
         def answer():
@@ -102,18 +95,11 @@ class Installation:
 
         until(lambda: f"the store in namespace {self.namespace} needs it" in answer(), answer)
 
-    def wait_until_policies_work(self, release):
+    def wait_until_policies_work(self):
         """The API server loads policies once a second. Until then, it can have one release's policy with the other's
         binding, which denies every request that the policy matches."""
-        until(lambda: self.has_new_policies() == (release == "new"))
         self.wait_until_crd_is_protected()
         until(self.evicts, ignore=ForbiddenError)
-
-    def has_new_policies(self):
-        """Whether the API server has loaded the new policies, which need no label on an Eviction."""
-        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "absent"}}
-        control = {"Impersonate-User": f"system:serviceaccount:{self.namespace}:safe-control"}
-        return self.plane.http.post(f"{PODS}/absent/eviction", json=eviction, headers=control).status_code == 404
 
     def evicts(self):
         """Whether this release's safe-control can evict an injected pod."""
@@ -127,27 +113,24 @@ class Installation:
 @pytest.mark.parametrize(
     "tool", ["apply", pytest.param("apply --server-side", marks=pytest.mark.nightly), *HELM_VERSIONS]
 )
-def test_the_upgrade_leaves_no_parameters_and_can_be_undone(plane, old_safe, tool):
+def test_the_upgrade_can_be_undone(plane, old_safe, tool):
     store = Installation(plane, old_safe)
     store.install(tool, "old")
-    assert store.parameters() == {"Pod", "Namespace"}
     before = store.specs("validatingadmissionpolicies"), store.specs("validatingadmissionpolicybindings")
 
     store.install(tool, "new")
-    assert store.parameters() == set()
-    assert not any("paramRef" in each for each in store.specs("validatingadmissionpolicybindings"))
+    store.wait_until_policies_work()
 
     if tool in host.HELM:
         store.helm(tool, "rollback safe 1")
     else:
         store.install(tool, "old")
-    left = () if tool in host.HELM else ADDED
-    after = store.specs("validatingadmissionpolicies", left), store.specs("validatingadmissionpolicybindings", left)
+    after = store.specs("validatingadmissionpolicies"), store.specs("validatingadmissionpolicybindings")
     assert after == before
-    store.wait_until_policies_work("old")
+    store.wait_until_policies_work()
 
     store.install(tool, "new")
-    store.wait_until_policies_work("new")
+    store.wait_until_policies_work()
     if tool in host.HELM:
         store.helm(tool, "uninstall safe")
         until(lambda: plane.http.delete(CRD).is_success)
@@ -168,4 +151,4 @@ def test_the_crd_stays_until_the_last_store_is_gone(plane, old_safe):
     plane.shell(f"kubectl -n {second.namespace} delete rolebindings --all")
     until(lambda: plane.http.delete(CRD, params=DRY).is_success)
     second.delete("old")
-    assert second.specs("validatingadmissionpolicies", without=ADDED) == []
+    assert second.specs("validatingadmissionpolicies") == []

@@ -1,4 +1,4 @@
-"""What a real API server allows while safe-control is down, also after an upgrade from 0.4.0 and the way back.
+"""What a real API server allows while safe-control is down.
 
 No controller runs, so the tests create the pods themselves, and impersonate the StatefulSet controller.
 """
@@ -6,13 +6,11 @@ No controller runs, so the tests create the pods themselves, and impersonate the
 import pytest
 
 from raftsafe.install import manifests
-from raftsafe.install.chart.write import write
 from raftsafe.install.installation import NODE_LABELS, pod_names
 
 from ...lab import host
-from ..upgrade import builds
 from .control_plane import Store, control_plane
-from .helm_cluster import ARGO, HELM_VERSIONS, Cluster
+from .helm_cluster import Cluster
 from .programs import need, until
 
 PODS = "/api/v1/namespaces/raftsafe/pods"
@@ -27,21 +25,6 @@ def plane(tmp_path):
     with control_plane(tmp_path, "--enable-aggregator-routing") as started:
         started.create("/api/v1/namespaces", metadata={"name": "raftsafe"})
         yield started
-
-
-@pytest.fixture(scope="module")
-def releases(tmp_path_factory):
-    """A folder with the charts `old` (0.4.0) and `new`, and the manifests `old.yaml` and `new.yaml`."""
-    folder = tmp_path_factory.mktemp("releases")
-    try:
-        safe = builds.of_revision("6b76f071", folder / "build").commands["safe"]
-    except builds.Missing as missing:
-        pytest.skip(str(missing))
-    host.run(*safe, "install", "--chart", folder / "old")
-    (folder / "old.yaml").write_text(host.run(*safe, "install"))
-    write(folder / "new", manifests.Options())
-    (folder / "new.yaml").write_text(manifests.render(manifests.load()))
-    return folder
 
 
 def create_member(plane, name, state, *, ready=False, **metadata):
@@ -100,26 +83,3 @@ def test_without_safe_control_a_store_that_is_scaled_to_zero_stops(plane):
         wait_for_deletion(plane, "safe-0", allowed=False)
         cluster.kubectl("-n", "raftsafe", "scale", "statefulset/safe", "--replicas", "0")
         until(lambda: pods() == ["safe-debug"], pods)
-
-
-@pytest.mark.parametrize(
-    "tool", [*HELM_VERSIONS, "apply", pytest.param("server-side apply", marks=pytest.mark.nightly)]
-)
-def test_the_guard_comes_with_the_upgrade_and_goes_on_the_way_back(plane, releases, tool):
-    cluster = Cluster(plane.kubeconfig)
-
-    def install(release):
-        if tool in host.HELM:
-            cluster.helm(tool, "upgrade", "--install", "safe", releases / release)
-        else:
-            cluster.kubectl("apply", *(() if tool == "apply" else ARGO), "-f", releases / f"{release}.yaml")
-        cluster.keep()
-
-    install("old")
-    create_member(plane, "safe-0", RUNNING, ready=True)
-    wait_for_deletion(plane, "safe-0", allowed=True)
-    install("new")
-    wait_for_deletion(plane, "safe-0", allowed=False)
-    install("old")
-    wait_for_deletion(plane, "safe-0", allowed=True)
-    assert "updates.raftsafe.io" not in [hook["name"] for hook in cluster.keep()["webhooks"]]

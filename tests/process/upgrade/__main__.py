@@ -1,8 +1,8 @@
 """Upgrades and downgrades a store while it is in use.
 
-Three nodes and four sidecars of an older release are upgraded to this checkout one by one, downgraded, and upgraded
+Three nodes and four sidecars of the last release are upgraded to this checkout one by one, downgraded, and upgraded
 again. While versions are mixed, the leader is killed and disks are wiped, so that old and new nodes catch up from each
-other. Then the store's level rises, and an older node must be unable to join until it is upgraded.
+other. If this checkout has a newer level, the store then rises to it, and an old node must be unable to join.
 
 Exit code 1 if a write fails or is lost, a file is missing, torn or older than before, a response differs from the old
 version's, or the nodes' final states differ. Timing never fails the run. Exit code 3: the clone lacks the older version;
@@ -36,8 +36,9 @@ REST: Final = 12.0
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.process.upgrade", description=__doc__)
-    parser.add_argument("--from", dest="revision", default=builds.FIRST, metavar="REV", help=f"default: {builds.FIRST}")
-    parser.add_argument("--from-last-release", dest="revision", action="store_const", const=builds.LAST_RELEASE)
+    parser.add_argument(
+        "--from", dest="revision", default=builds.LAST_RELEASE, metavar="REV", help="default: %(default)s"
+    )
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 31))
     parser.add_argument("--quick", action="store_true", help="less than half of the time")
     options = parser.parse_args()

@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from raftsafe.dev.programs import ADMIN
-from raftsafe.model.levels import Level
 from raftsafe.node.store.records import Limits
 
 from .api import Client
@@ -15,18 +14,17 @@ PATH: Final = "/v1/secrets/authors/db"
 
 class AuthoredSecret:
     def __init__(self) -> None:
-        self._authors: dict[int, dict[str, str] | None] = {}
+        self._authors: dict[int, dict[str, str]] = {}
         """The expected author of each version."""
 
-    def write(self, client: Client, level: int) -> None:
-        """Change one of two fields. The store must stay at `level` meanwhile."""
+    def write(self, client: Client) -> None:
+        """Change one of two fields."""
         fields = {"counter": text(f"{len(self._authors):04}")}
         if self._authors:
             answer = client.call("PATCH", PATH, {"fields": fields})
         else:
             answer = client.call("PUT", PATH, {"fields": fields | {"constant": text("same")}})
-        author = {"kind": "serviceaccount", "name": ADMIN}
-        self._authors[answer["version"]] = author if level >= Level.AUTHORS else None
+        self._authors[answer["version"]] = {"kind": "serviceaccount", "name": ADMIN}
 
     def problems(self, client: Client) -> Iterator[str]:
         versions: list[Any] = client.call("GET", f"{PATH}/history")["versions"]

@@ -1,6 +1,12 @@
-"""The programs of this checkout, and those of an older revision, made from the history of this repository."""
+"""The programs of any commit, made from the history of this repository.
+
+The last release has the packages `node`, `sidecar` and `statefulset`, and later commits have `raftsafe`. A command that
+names a module of `raftsafe` would run this checkout in place of that release, so all names come from a commit's own files.
+"""
 
 import dataclasses
+import os
+import re
 import subprocess
 import sys
 import tomllib
@@ -8,25 +14,23 @@ import venv
 from pathlib import Path
 from typing import Final
 
-ROOT: Final = Path(__file__).parents[3]
-FIRST: Final = "c4a5339"
-"""The first release."""
-FIRST_CHART: Final = "da1cc55"
-"""0.2.0, the first release with a Helm chart."""
-LAST_RELEASE: Final = "75136d8d"
-"""0.10.0. CI upgrades from it, and compares names and behavior with it."""
+from ...checkout import ROOT, source_roots
+
+LAST_RELEASE: Final = "aebad735"
+"""0.11.0. CI upgrades from it, and compares behavior with it."""
 PLACES: Final = frozenset({"site-packages", "dist-packages"})
 MAIN: Final = """\
 import importlib, os, sys
-os.environ.update(PYTHONPATH=os.path.dirname(__file__), PYTHONSAFEPATH="1")
+sys.path[:1] = {roots!r}
+os.environ.update(PYTHONPATH=os.pathsep.join({roots!r}), PYTHONSAFEPATH="1")
 del sys.argv[0]
 module, _, function = {scripts!r}[sys.argv[0]].partition(":")
 sys.exit(getattr(importlib.import_module(module), function)())
 """
 """The `__main__.py` of an older revision: `python SOURCE PROGRAM [ARGUMENT]...` runs one of its programs.
 
-Python imports from a directory that it runs before any other. The two variables make child processes do the same,
-instead of importing from the caller's PYTHONPATH or the current directory."""
+It imports from the revision's source roots before any other place. The two variables make child processes do the
+same, instead of importing from the caller's PYTHONPATH or the current directory."""
 
 
 class Missing(Exception):
@@ -56,14 +60,40 @@ def of_revision(revision: str, folder: Path) -> Build:
     themselves. So both versions run on the same dependencies. Raises Missing."""
     source, home = unpacked(revision, folder / "source"), folder / "venv"
     venv.create(home, with_pip=False, symlinks=True)
-    python = home / "bin" / "python"
+    interpreter = str(home / "bin" / "python")
     packages = next((home / "lib").glob("python*/site-packages"))
     ours = [place for place in sys.path if Path(place).name in PLACES]
-    (packages / "upgrade.pth").write_text("".join(f"{place}\n" for place in (source, *ours)), "utf-8")
-    scripts = tomllib.loads((source / "pyproject.toml").read_text("utf-8"))["project"]["scripts"]
-    (source / "__main__.py").write_text(MAIN.format(scripts=scripts), "utf-8")
-    subprocess.run([str(python), "-m", "compileall", "-q", "-j0", str(source)], check=True, stdout=subprocess.DEVNULL)
-    return Build("old", {name: (str(python), str(source), name) for name in scripts})
+    (packages / "upgrade.pth").write_text("".join(f"{place}\n" for place in (*_import_path(source), *ours)), "utf-8")
+    scripts, roots = _scripts(source), [str(root) for root in source_roots(source)]
+    (source / "__main__.py").write_text(MAIN.format(scripts=scripts, roots=roots), "utf-8")
+    compiling = [interpreter, "-P", "-m", "compileall", "-q", "-j0", "-x", f"^{re.escape(str(source))}/(tests|docs)/"]
+    subprocess.run([*compiling, *roots], check=True, stdout=subprocess.DEVNULL)
+    return Build("old", {name: (interpreter, str(source), name) for name in scripts})
+
+
+def python(source: Path, *arguments: object) -> tuple[str, ...]:
+    """Return a command of this interpreter that imports from `source`, whatever is installed or in the current directory."""
+    path = os.pathsep.join(map(str, _import_path(source)))
+    return "/usr/bin/env", f"PYTHONPATH={path}", sys.executable, "-P", *map(str, arguments)
+
+
+def module_of(source: Path, program: str) -> str:
+    """Return the module that `python -m` takes to run a program of these sources, such as safe-node."""
+    return _scripts(source)[program].partition(":")[0]
+
+
+def command(source: Path, program: str) -> tuple[str, ...]:
+    """Return the command for a program of these sources. Unlike `of_revision`, it compiles nothing in advance."""
+    return python(source, "-m", module_of(source, program))
+
+
+def _import_path(source: Path) -> list[Path]:
+    """Return the folders from which the product and the tests of these sources are imported."""
+    return list(dict.fromkeys([*source_roots(source), source]))
+
+
+def _scripts(source: Path) -> dict[str, str]:
+    return tomllib.loads((source / "pyproject.toml").read_text("utf-8"))["project"]["scripts"]
 
 
 def full_id(revision: str) -> str:

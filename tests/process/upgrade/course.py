@@ -94,7 +94,7 @@ class Course:
             self._back(name)
         self._phase(f"level {level}")
         cluster.wait_level(level)
-        self._authored.write(Client(cluster.access()), level)
+        self._authored.write(Client(cluster.access()))
         for name in cluster.names:
             self._check_history(name)
         self._pause()
@@ -111,8 +111,8 @@ class Course:
         self._pause()
 
     def _newest_level(self) -> int:
-        """That all nodes read. The first release does not say it."""
-        return min(int(status.get("newest_level", 1)) for status in self._cluster.status().values())
+        """Return the newest level that all nodes read."""
+        return min(status["newest_level"] for status in self._cluster.status().values())
 
     def _problems_of_others(self, name: str) -> None:
         for line in self._cluster.died(but=name):
@@ -122,7 +122,7 @@ class Course:
 
     def _move(self, name: str, to: Build) -> None:
         self._phase(f"{name} to {to.name}")
-        self._authored.write(Client(self._cluster.access(name)), self._old_reads)
+        self._authored.write(Client(self._cluster.access(name)))
         self._cluster.replace(name, to)
         self._back(name)
         self._exchange_sidecar()

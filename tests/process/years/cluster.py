@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from raftsafe.control.injector.pods import FILES_DIRECTORY, VOLUME
 
 from ... import waiting
-from ..integrations.programs import PATIENCE, ROOT, shell
+from ..integrations.programs import PATIENCE, shell
 from .host import MEMBERS, Host
 from .kubelet import Kubelet
 from .plane import Plane
@@ -37,7 +37,7 @@ class Cluster:
 
     # What an administrator does.
     def type(self, script: str, *, check: bool = True) -> subprocess.CompletedProcess[str]:
-        return shell(script, self.plane.folder, check=check, KUBECONFIG=self.plane.kubeconfig, PYTHONPATH=ROOT)
+        return shell(script, self.plane.folder, check=check, KUBECONFIG=self.plane.kubeconfig)
 
     def retype(self, script: str) -> str:
         """Types a command until it succeeds, and returns its output."""

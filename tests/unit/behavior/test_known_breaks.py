@@ -1,27 +1,36 @@
-"""The comparison finds what 0.7.0 broke. If both sides ran the same code, it would always pass."""
+"""The comparison finds a break that is put into a copy of the last release. If both sides ran the same code, it would
+always pass."""
 
-import subprocess
-import sys
+import tomllib
 
 import pytest
 
 from ...checkout import ROOT
+from ...process.behavior import compare
+from ...process.behavior.scripts import NAME, Command
+from ...process.upgrade import builds
 
 pytestmark = pytest.mark.nightly
 
+ROLLBACK_DOES_NOTHING = """
+_working_program = {function}
+
+def {function}():
+    import sys
+    sys.exit(0) if sys.argv[1] == "rollback" else _working_program()
+"""
+
 
 @pytest.mark.timeout(900)
-def test_the_breaks_of_0_7_0_are_found():
-    options = ["--from", "3639166c", "--to", "ad9cab23", "--scripts", "0", "--pods", "0"]
-    command = [sys.executable, "-m", "tests.process.behavior", *options]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    if done.returncode == 3:
-        pytest.skip(done.stderr)
-    assert done.returncode == 1, done.stderr
-    for title in (
-        "`safe rollback` has another result: files, value",
-        "a pod is rejected: a nearly full quota on limits.cpu",
-        "a pod is rejected: replicas that fill a quota on limits.ephemeral-storage",
-        "a pod is worse off: its own container is named raftsafe-init",
-    ):
-        assert title in done.stdout, done.stderr
+def test_a_broken_command_is_found(tmp_path):
+    try:
+        broken = builds.unpacked(builds.LAST_RELEASE, tmp_path / "old")
+    except builds.Missing as missing:
+        pytest.skip(str(missing))
+    function = tomllib.loads((broken / "pyproject.toml").read_text())["project"]["scripts"]["safe"].partition(":")[2]
+    (main,) = broken.glob("statefulset/**/cli/__main__.py")
+    main.write_text(main.read_text() + ROLLBACK_DOES_NOTHING.format(function=function))
+    puts = (Command(f"put {NAME} --for demo/web", value) for value in ("first", "second"))
+    script = (*puts, Command(f"rollback {NAME}"))
+    result = compare.commands({"old": broken, "new": ROOT}, tmp_path, [script], lambda _: False)
+    assert [each.title for each in result.differences] == ["`safe rollback` has another result: files, value, versions"]

@@ -31,65 +31,15 @@ def test_a_pod_waits_only_behind_an_injected_container_that_blocks(inits, waits)
     assert ("web waits for its secrets" in admitted.properties(pod)) == waits
 
 
-def outcome(value, versions, *, repeated=(), code=0, is_on_trial=False):
-    listed = [{"version": each, "mark": "", "repeated": each in repeated} for each in versions]
-    return Outcome(code, {"web:db": value}, {"value": value}, versions, is_on_trial, False, {"versions": listed}, "")
+def outcome(value):
+    return Outcome(0, {"web:db": value}, {"value": value}, [1], False, False, {}, "")
 
 
-ROLLBACK = InStore(
-    (Command("rollback demo/db"),),
-    before=outcome("right", [3, 2, 1], repeated=[2]),
-    old=outcome("retired", [4, 3, 2, 1]),
-    new=outcome("right", [4, 3, 2, 1]),
-)
-CANARY = InStore(
-    (Command("put demo/db --canary"),),
-    before=outcome("right", [1]),
-    old=outcome("right", [2, 1], is_on_trial=True),
-    new=outcome("right", [2, 1]),
-)
-HISTORY = InStore(
-    (Command("put demo/db"),),
-    before=outcome("right", [3, 2, 1]),
-    old=outcome("right", [4, 3, 2]),
-    new=outcome("right", [4, 3, 1], repeated=[3]),
-)
-QUOTA = InStore(
-    (Command("put demo/db"),),
-    before=outcome("right", [2, 1]),
-    old=outcome("right", [3, 1]),
-    new=outcome("right", [3, 2], repeated=[2]),
-)
-RELEASES = ("3639166c", "ad9cab23", "0123abcd")
-
-
-def releases_that_allow(difference):
-    return [release for release in RELEASES if allowed.entry(release + "0" * 32, difference)]
-
-
-def test_an_entry_applies_only_to_its_release():
-    assert releases_that_allow(ROLLBACK) == releases_that_allow(QUOTA) == ["ad9cab23"]
-    assert releases_that_allow(CANARY) == releases_that_allow(HISTORY) == ["3639166c"]
-
-
-@pytest.mark.parametrize(
-    "difference", [ROLLBACK, CANARY, HISTORY, QUOTA], ids=["rollback", "canary", "history", "quota"]
-)
-@pytest.mark.parametrize("change", [{"code": 1}, {"files": {}}, {"value": {"value": "other"}}], ids=str)
-def test_no_entry_allows_a_refusal_or_another_value(difference, change):
-    assert not releases_that_allow(dataclasses.replace(difference, new=dataclasses.replace(difference.new, **change)))
-
-
-@pytest.mark.parametrize(
-    "difference",
-    [
-        dataclasses.replace(ROLLBACK, script=(Command("rollback demo/db --to 1"),)),
-        dataclasses.replace(ROLLBACK, before=outcome("right", [3, 2, 1])),
-        dataclasses.replace(CANARY, before=outcome("other", [1])),
-        dataclasses.replace(HISTORY, new=outcome("right", [4, 3], repeated=[3])),
-        dataclasses.replace(QUOTA, before=outcome("other", [2, 1])),
-    ],
-    ids=["a named version", "no repeat", "a new value without its canary", "a shorter history", "a new value"],
-)
-def test_no_entry_allows_a_similar_difference(difference):
-    assert not releases_that_allow(difference)
+def test_an_entry_applies_only_to_its_release_and_its_condition(monkeypatch):
+    entry = allowed.Allowed("0123abcd", lambda found: found.new.value == {"value": "right"}, "It was wrong.")
+    monkeypatch.setattr(allowed, "ALLOWED", (entry,))
+    corrected = InStore((Command("rollback demo/db"),), outcome("first"), old=outcome("wrong"), new=outcome("right"))
+    its_commit, another_commit = "0123abcd" + "0" * 32, "f" * 40
+    assert allowed.entry(its_commit, corrected) is entry
+    assert allowed.entry(another_commit, corrected) is None
+    assert allowed.entry(its_commit, dataclasses.replace(corrected, new=outcome("other"))) is None

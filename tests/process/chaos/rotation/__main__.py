@@ -2,16 +2,16 @@
 hang, and pods are replaced.
 
 It runs with overlap and then without. Exit code 1 if a message is rejected with overlap, or if none is rejected without
-it. Every fifth sidecar is from 0.2.0, if the Git history has that release.
+it. Every fifth sidecar is of the last release, if the Git history has that.
 """
 
 import argparse
+import contextlib
 import functools
 import itertools
 import json
 import random
 import signal
-import subprocess
 import sys
 import time
 from collections import Counter
@@ -23,12 +23,12 @@ from raftsafe.model.api import requests, routes
 
 from .... import waiting
 from ....fakes.sidecars import start_sidecars
+from ...upgrade import builds
 
 HERE = Path(__file__).parent
 NAME = "demo/signing"
 OVERLAP = 2
 """Seconds, which is also how long a signature is valid."""
-RELEASED = "da1cc55"
 PATIENCE = 120.0
 FAULTS = ("kill_leader", "kill_majority", "cut_off_leader", "cut_off_follower", "hang_sidecar")
 """Methods of Run."""
@@ -46,23 +46,16 @@ class Cluster(LinkedCluster):
     def start(self):
         super().start()
         self.shared, self._old = self.folders.path / "shared", self.folders.path / "released"
-        for folder in (self.shared, self._old):
-            folder.mkdir()
-        archive = subprocess.run(
-            ["git", "archive", RELEASED, "sidecar"], cwd=HERE.parents[3], capture_output=True, check=False
-        )
-        if not archive.returncode:
-            subprocess.run(["tar", "-xC", self._old], input=archive.stdout, check=True)
+        self.shared.mkdir()
+        with contextlib.suppress(builds.Missing):
+            builds.unpacked(builds.LAST_RELEASE, self._old)
 
     def _program(self, name, argv, env, cwd):
         if pod := env.get("SAFE_POD"):
             env = env | {"SAFE_NOTIFY": f"signal HUP {self.shared}/{pod}.pid debounce=0.1 spread=1 retries=8"}
-            if pod.endswith(("0", "5")) and (self._old / "sidecar").exists():
-                argv, cwd, self.released = (
-                    (sys.executable, "-m", "raftsafe.sidecar", "run"),
-                    self._old,
-                    self.released + 1,
-                )
+            if pod.endswith(("0", "5")) and self._old.exists():
+                argv = (*builds.command(self._old, "safe-sidecar"), "run")
+                self.released += 1
         return super()._program(name, argv, env, cwd)
 
     def add_workload(self, name, **options):
@@ -193,7 +186,7 @@ def main():
             cluster.supervisor.end(name, signal.SIGTERM)
         files = list(cluster.shared.glob("*.json"))
         counts = sum((Counter(json.loads(file.read_text())) for file in files), Counter())
-    print(f"{len(files)} pods in all, {cluster.released} with the sidecar of 0.2.0")
+    print(f"{len(files)} pods in all, {cluster.released} with the sidecar of the last release")
     for word, rotations in done.items():
         figures = ", ".join(f"{counts[f'{word} {what}']} {what}" for what in ("accepted", "rejected", "expired"))
         print(f"{word} overlap: {rotations} rotations; messages: {figures}")
