@@ -26,6 +26,11 @@ def packages(image) -> set[str]:
     return {path.name for path in folder.iterdir() if path.is_dir() and not path.name.endswith(".dist-info")}
 
 
+def parts(image) -> set[str]:
+    """Return the packages inside raftsafe."""
+    return {path.parent.name for path in image.root.glob("opt/raftsafe/lib/*/site-packages/raftsafe/*/__init__.py")}
+
+
 def test_the_sizes_are_told_and_kept(images):
     for name in NAMES:
         ours = sum(p.lstat().st_size for p in (images[name].root / "opt/raftsafe").rglob("*") if p.is_file())
@@ -116,13 +121,12 @@ def test_nothing_is_left_to_compile_or_to_install(images, name):
 
 IMPORT_ALL = """
 import importlib, os, pkgutil, sys
-import node, statefulset
-for package in (node, statefulset):
-    for module in pkgutil.walk_packages(package.__path__, package.__name__ + ".", onerror=lambda name: None):
-        try:
-            importlib.import_module(module.name)
-        except ModuleNotFoundError as error:
-            print("missing", error.name.partition(".")[0], module.name)
+import raftsafe
+for module in pkgutil.walk_packages(raftsafe.__path__, "raftsafe.", onerror=lambda name: None):
+    try:
+        importlib.import_module(module.name)
+    except ModuleNotFoundError as error:
+        print("missing", error.name.partition(".")[0], module.name)
 for name, module in list(sys.modules.items()):
     spec = vars(module).get("__spec__")
     if spec and spec.cached and not os.path.exists(spec.cached):
@@ -143,7 +147,7 @@ def test_packages_that_no_image_loads_are_left_out(images, name):
     (kubernetes,) = images[name].root.glob("opt/raftsafe/lib/python3*/site-packages/kubernetes")
     assert (kubernetes / "client").is_dir() and not (kubernetes / "aio").exists()
     assert {path.stem for path in kubernetes.glob("client/api/*.py")} == {"__init__", "coordination_v1_api"}
-    assert not (kubernetes.parent / "statefulset/raftsafe/dev").exists()
+    assert not (kubernetes.parent / "raftsafe/dev/harness.py").exists()
 
 
 def programs(image) -> set[str]:
@@ -158,7 +162,8 @@ def test_only_the_applier_has_database_clients(images, name):
 
 
 def test_the_applier_has_only_itself_and_the_drivers(images):
-    assert packages(images["applier"]) == {"statefulset", "cryptography", *DRIVERS}
+    assert packages(images["applier"]) == {"raftsafe", "cryptography", *DRIVERS}
+    assert parts(images["applier"]) == {"applier"}
     assert programs(images["applier"]) == {"safe-applier"}
 
 
@@ -183,7 +188,8 @@ def test_scanners_see_the_applier_s_libpq_beside_the_system_s_packages(images):
 
 
 def test_the_sidecar_has_only_the_sidecar(images):
-    assert packages(images["sidecar"]) == {"sidecar", "msgpack", "uvloop", "jinja2", "markupsafe"}
+    assert packages(images["sidecar"]) == {"raftsafe", "msgpack", "uvloop", "jinja2", "markupsafe"}
+    assert parts(images["sidecar"]) == {"sidecar"}
     assert programs(images["sidecar"]) == {"safe-sidecar"}
 
 

@@ -13,11 +13,11 @@ import pytest
 from raftsafe.cli.group import COMMANDS
 from raftsafe.control.__main__ import ACTIONS
 
+from ...checkout import ROOT, source_roots
 from ...lab import images
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).parents[3]
 SCRIPTS = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
 SIDECAR = ("raftsafe.sidecar.__main__", "raftsafe.sidecar.render.template")
 APPLIER = SCRIPTS.pop("safe-applier").partition(":")[0]
@@ -31,9 +31,7 @@ STORE = (
 PROGRAMS = {"node": STORE, "control": STORE, "sidecar": SIDECAR, "applier": (APPLIER,)}
 AFTER_A_REFUSAL = {
     ("", "raftsafe.cli.commands.dev"),
-    ("raftsafe.cli.group", "raftsafe.dev"),
     ("raftsafe.cli.group", "raftsafe.dev.errors"),
-    ("raftsafe.cli.commands.chaos", "raftsafe.dev"),
     ("raftsafe.cli.commands.chaos", "raftsafe.dev.errors"),
     ("raftsafe.cli.commands.chaos", "raftsafe.dev.chaos.local"),
     ("raftsafe.cli.commands.exposure", "raftsafe.cli.exposure.inquiry"),
@@ -41,9 +39,10 @@ AFTER_A_REFUSAL = {
 """(importer, module) for the imports that an image never reaches, because it refuses their command first."""
 
 
-def modules(root: Path) -> dict[str, Path]:
-    files = (path for package in images.PACKAGES for path in (root / package).rglob("*.py"))
-    return {".".join(path.relative_to(root).with_suffix("").parts).removesuffix(".__init__"): path for path in files}
+def modules(*roots: Path) -> dict[str, Path]:
+    files = {path.relative_to(root): path for root in roots for path in (root / "raftsafe").rglob("*.py")}
+    assert files
+    return {".".join(name.with_suffix("").parts).removesuffix(".__init__"): path for name, path in files.items()}
 
 
 def imports(name: str, path: Path) -> Iterator[str]:
@@ -59,7 +58,7 @@ def imports(name: str, path: Path) -> Iterator[str]:
 
 @pytest.fixture(scope="module")
 def graph() -> dict[str, set[str]]:
-    return {name: set(imports(name, path)) for name, path in modules(ROOT).items()}
+    return {name: set(imports(name, path)) for name, path in modules(*source_roots()).items()}
 
 
 @pytest.fixture(scope="module")
@@ -84,7 +83,7 @@ def test_image_has_every_module_that_its_programs_import_and_no_unused_package(i
             else:
                 missing.add((importer, name))
     assert missing == (AFTER_A_REFUSAL if PROGRAMS[image] is STORE else set())
-    # A single module may remain for its released names, but not a whole package.
+    # A single module may remain unused, but not a whole package.
     assert {name for name in shipped - reached if any(each.startswith(f"{name}.") for each in shipped)} == set()
 
 

@@ -17,7 +17,6 @@ pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[3]
 IMAGES = ROOT / "statefulset/raftsafe/install/images"
-OURS = {"node", "sidecar", "statefulset"}
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 EXTRAS = {
     "sidecar": ("template",),
@@ -40,6 +39,7 @@ def required(*extras: str) -> list[Requirement]:
 
 def imported(*folders: str) -> set[str]:
     """Distributions that the sources in `folders` import from outside, at the top of a file or anywhere else."""
+    assert all((ROOT / folder).is_dir() for folder in folders)
     modules: set[str] = set()
     for path in (path for folder in folders for path in (ROOT / folder).rglob("*.py")):
         for item in ast.walk(ast.parse(path.read_text())):
@@ -48,7 +48,7 @@ def imported(*folders: str) -> set[str]:
             elif isinstance(item, ast.ImportFrom) and not item.level and item.module:
                 modules.add(item.module.partition(".")[0])
     found = packages_distributions()
-    foreign = modules - OURS - set(sys.stdlib_module_names)
+    foreign = modules - {"raftsafe"} - set(sys.stdlib_module_names)
     return {canonicalize_name(found[module][0]) for module in foreign}
 
 
@@ -92,7 +92,7 @@ def test_only_the_applier_s_lock_has_database_clients():
         (("node",), ("node",)),
         (
             ("control",),
-            tuple(f"statefulset/{room}" for room in ("client", "controller", "identity", "injector", "kube")),
+            tuple(f"statefulset/raftsafe/{package}" for package in ("client", "control", "kube")),
         ),
         (("applier",), ("statefulset/raftsafe/applier",)),
         (("node", "cli", "control", "template", "dev", "applier"), ("statefulset", "sidecar")),
@@ -115,8 +115,7 @@ foreign = {
 class Held:
     def find_spec(self, name, path=None, target=None):
         top = name.partition(".")[0]
-        return None if top in foreign and top not in OURS else PathFinder.find_spec(name, path, target)
-OURS = {"node", "sidecar", "statefulset"}
+        return None if top in foreign and top != "raftsafe" else PathFinder.find_spec(name, path, target)
 sys.meta_path[sys.meta_path.index(PathFinder)] = Held()
 for name in sys.argv[1].split(","):
     importlib.import_module(name)
