@@ -209,8 +209,8 @@ class Kubelet:
 
 def command(pod: Document) -> tuple[str, Any]:
     """Return the module and the argument in the command of one of our pods."""
-    python, option, module, asked = pod["spec"]["containers"][0]["command"]
-    assert (python, option) == ("python3", "-m")
+    *python, module, asked = pod["spec"]["containers"][0]["command"]
+    assert python == ["python3", "-P", "-m"]
     return module, json.loads(asked)
 
 
