@@ -23,7 +23,7 @@ from raftsafe.client.connection import ClusterOptions, Connection
 from raftsafe.client.errors import ClientError, usage
 from raftsafe.install.installation import NAMESPACE
 from raftsafe.terminal import reader
-lazy from raftsafe.client.tunnel import connect  # most commands need no API server
+lazy from raftsafe.client import tunnel  # most commands need no API server
 
 SOCKET = Path("/run/raftsafe/admin/admin.sock")
 """The path of a store node's admin socket, as set by the manifests."""
@@ -153,7 +153,7 @@ def _connect_to_cluster(env: Mapping[str, str], cluster: ClusterOptions) -> Conn
             )
         raise usage("there is no kubeconfig", hint)
 
-    return connect(path, cluster)
+    return tunnel.connect(path, cluster)
 
 
 def _admin_socket(env: Mapping[str, str], uid: int) -> Path | None:

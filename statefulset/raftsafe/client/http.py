@@ -450,7 +450,7 @@ def answer_of(
     remedy = problem.hint if problem != Problem() else "is something other than the store behind this address?"
     message = with_option_names(detail, prefix)
     hint = with_option_names(reword_hint(remedy), prefix)
-    subcode = problem.subcode
+    subcode = problem.subcode or ""
     if is_from_old_store(detail, subcode):
         refusal = old_store()
         message = refusal.message

@@ -46,16 +46,6 @@ def test_scheduled_version_is_not_advised_to_be_forced(do):
     assert "--force" not in do("rotate", code=1)
 
 
-@pytest.mark.parametrize("store_level", [11])
-def test_write_below_level_12_says_that_the_released_version_shares_its_window(do, safe):
-    warning = "they lose it outside that window, and get it again if it had expired"
-    assert warning not in do("put", *ROTATING)
-    assert warning in do("put", *ROTATING, "--not-before", "2d")
-    declared = {"secrets": {NAME: {"fields": {"password": "given"}, "expires": "2099-01-31"}}}
-    assert warning in safe("apply", "-f", "-", stdin=json.dumps(declared).encode()).error
-    assert warning in do("put", *ROTATING, "--expires", "never")
-
-
 @pytest.mark.parametrize("has_canary", [False, True])
 def test_rotate_now_works_at_the_quota(do, safe, has_canary):
     if has_canary:

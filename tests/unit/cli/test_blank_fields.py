@@ -3,11 +3,10 @@
 import click
 import pytest
 
-from raftsafe.cli import blank_fields, options
+from raftsafe.cli import options
 from raftsafe.client.errors import ClientError
 from raftsafe.model.api import requests, routes
-from raftsafe.model.errors import UNKNOWN_KEY, Rejected
-from raftsafe.node.api import decoding
+from raftsafe.model.errors import Rejected
 
 pytestmark = pytest.mark.slow
 
@@ -34,21 +33,6 @@ def as_writer(server, make_safe):
     """Return `safe` for a user who may write, and may read neither values nor metadata."""
     server.node.authorizer.rights[WRITER] = {(verb, "safesecrets", "*", "*") for verb in ("create", "update")}
     return make_safe(server.url, token="workload-token")
-
-
-@pytest.fixture
-def released_node(monkeypatch):
-    """Make the node refuse `blank_fields` in the words of 0.3.0."""
-    decode = decoding.body
-
-    def body(kind, data):
-        if b"blank_fields" not in data:
-            return decode(kind, data)
-        if kind is requests.Apply:
-            raise Rejected("secret number 1: expected an object with known keys")
-        raise Rejected("the body has a key that does not exist", subcode=UNKNOWN_KEY)
-
-    monkeypatch.setattr(decoding, "body", body)
 
 
 @pytest.mark.parametrize("written", BLANKS)
@@ -114,17 +98,8 @@ def test_seal_warns_about_a_blank_over_a_value_and_offline(safe, tmp_path):
     online = from_env(safe, "seal", "password=")
     assert online.code == 0 and online.out and "replaces the stored value" in online.error
     (tmp_path / "key").write_bytes(safe("seal", "--print-key").out)
-    offline = from_env(safe, "seal", "password=", "--key", str(tmp_path / "key"))
+    offline = from_env(safe, "seal", "password=", "--sealing-key", str(tmp_path / "key"))
     assert offline.code == 0 and "replaces any stored value" in offline.error
-
-
-def test_safe_checks_blanks_itself_for_a_released_node(safe, server, make_safe, released_node):
-    assert apply(safe, "").code == 0 and from_env(safe, "patch", "password=").code == 0
-    store(safe)
-    result = apply(safe, "null")
-    assert result.code == 1 and "would replace a stored value" in result.error
-    assert "nodes before 0.4.0 cannot check" in apply(as_writer(server, make_safe), "").error
-    assert server.node.value("a/b") == {"password": STORED.encode()}
 
 
 @pytest.mark.parametrize("fields", [{"password": b"a guess"}, {"other": b""}])
@@ -141,5 +116,5 @@ def test_a_request_with_blank_fields_is_refused_over_a_value(safe, server, monke
         monkeypatch.setenv(key, value)
     body = kind(fields={"password": b""}, blank_fields=("password",))
     with click.Context(click.Command("put")), options.client(10) as client, pytest.raises(ClientError, match="blank"):
-        blank_fields.send(client, route, "a/b", body)
+        client.send(route, "a/b", body)
     assert server.node.value("a/b") == {"password": STORED.encode()}

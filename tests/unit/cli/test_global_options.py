@@ -49,7 +49,7 @@ CONNECTING = {
     "chaos pods": "--namespace other",
 }
 """Commands that contact a cluster, with the arguments that they require."""
-LOCAL = {"install": "", "images": "", "dev": "", "chaos local": "", "audit verify": "audit.log --key audit.key"}
+LOCAL = {"install": "", "images": "", "dev": "", "chaos local": "", "audit verify": "audit.log --audit-key audit.key"}
 
 
 def commands(group: click.Group = root, prefix: str = "") -> Iterator[tuple[str, click.Command]]:
@@ -152,19 +152,19 @@ def test_a_global_option_after_the_command_is_refused(opened, capsys, command):
     "command", [name for name, found in commands() if any("-n" in one.opts for one in found.params)]
 )
 def test_a_namespace_after_the_command_never_selects_the_store(opened, command):
-    run(["-n", "other", *words(command, "-n", "a")])
+    run(["--store-namespace", "other", *words(command, "-n", "a")])
     assert {cluster.namespace for cluster in opened} == {"other"}
 
 
 def test_chaos_pods_refuses_two_options_and_lets_its_option_override_the_variable(opened, monkeypatch):
-    assert run(["-n", "raftsafe", *words("chaos pods")]) == 2 and not opened
+    assert run(["--store-namespace", "raftsafe", *words("chaos pods")]) == 2 and not opened
     monkeypatch.setenv("SAFE_NAMESPACE", "third")
     run(words("chaos pods"))
     assert opened
 
 
 def test_a_repeated_global_option_gets_a_note(opened, capsys):
-    run(["-n", "one", "-n", "other", "list"])
+    run(["--store-namespace", "one", "--store-namespace", "other", "list"])
     assert "--store-namespace is given more than once" in capsys.readouterr().err
 
 

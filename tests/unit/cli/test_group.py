@@ -41,7 +41,7 @@ def test_get_through_a_kubeconfig_imports_nothing_that_only_other_commands_or_mi
 
 
 def test_version_and_help_import_no_command():
-    run = "import sys\nfrom raftsafe.cli.__main__ import main\ntry:\n    main()\nexcept SystemExit:\n    pass"
+    run = "import sys\nfrom raftsafe.cli.__main__ import _run_command\ntry:\n    _run_command()\nexcept SystemExit:\n    pass"
     modules = imported_by(f"sys.argv[1:] = ['--version']\n{run}")
     assert not {"click", "typing", "importlib.metadata", "json"} & modules
     modules = imported_by(f"sys.argv[1:] = ['--help']\n{run}")

@@ -67,13 +67,12 @@ def test_other_kubectl_forms_get_a_hint(two, server, typed, pointer):
 
 
 def test_namespace_before_the_command_gets_a_hint(make_safe, tls, tmp_path):
-    """There, -n is an old spelling of --store-namespace."""
     with installation(tmp_path, {"safe-0": 1}, tls.ca.cert_pem.bytes().decode()) as api:
         api.tokens["good-token"] = "ops/admin"
         safe = make_safe()
         kubeconfig = api.kubeconfig("k", {"token": "good-token"})
         safe.env = {"PATH": safe.env["PATH"], "KUBECONFIG": str(kubeconfig), **safe.alone}
-        error = safe("-n", "shop", "list").error
+        error = safe("--store-namespace", "shop", "list").error
     assert "there is no store in namespace shop" in error and "put -n after the command" in error
 
 

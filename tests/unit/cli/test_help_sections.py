@@ -5,7 +5,7 @@ import re
 import click
 import pytest
 
-from raftsafe.cli import spellings
+from raftsafe.cli import help_sections
 from raftsafe.cli.run import run
 
 from .every_command import EVERY
@@ -31,7 +31,7 @@ def test_help_lists_each_visible_option_once_in_a_short_section(capfd, path):
     assert run([*path, "--help"]) == 0
     shown = sections(capfd.readouterr().out)
     visible = [param for param in COMMANDS[path].params if isinstance(param, click.Option) and not param.hidden]
-    expected = ["--help", *map(spellings.long_name, visible)]
+    expected = ["--help", *map(help_sections.long_name, visible)]
     assert sorted(name for names in shown.values() for name in names) == sorted(expected)
     assert max(map(len, shown.values())) <= MAX_OPTIONS_IN_SECTION
     assert {"--json", "--timeout", "--no-headers"} & set(expected) <= set(shown["Common options"])

@@ -8,7 +8,7 @@ from raftsafe.cli.run import run
 from raftsafe.client import discovery
 from raftsafe.terminal import hints
 
-TYPED = ("--context", "prod eu", "-n", "other")
+TYPED = ("--context", "prod eu", "--store-namespace", "other")
 SAFE = "safe --context 'prod eu' --store-namespace other"
 
 

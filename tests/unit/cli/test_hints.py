@@ -81,7 +81,7 @@ YAML = "printf 'secrets: {a/n: {value: x}}' | safe apply -f -"
         ("safe revoke a/b a/none", "get a/b"),
         (YAML, "explain a/x a/n"),
         ("safe seal < /dev/null", "get a/b"),
-        ("printf x | safe seal a/b --key /dev/null", "get a/b"),
+        ("printf x | safe seal a/b --sealing-key /dev/null", "get a/b"),
         ("safe put a/b --nothing", "get a/b"),
     ],
 )

@@ -14,11 +14,12 @@ import urllib.parse
 
 import pytest
 
-from raftsafe.cli.audit import chain as audit_chain
 from raftsafe.model.errors import Fatal, Rejected, Retry
 from raftsafe.node.audit import audit_log
 from raftsafe.node.audit.sink import AppendFile
 from raftsafe.node.base.clock import SystemClock
+
+from .audit.lines import verify_lines
 
 CORE = f"K4NARY{os.urandom(9).hex()}"
 VALUE = b"\xff" + CORE.encode() + b"\n\0"
@@ -88,7 +89,7 @@ def ended(path) -> bytes:
     """The audit file after its end, when it is whole and says more than that it began."""
     assert audit_log.uninstall(30)
     text = path.read_bytes()
-    found = audit_chain.verify_lines(text.decode().splitlines(), [KEY])
+    found = verify_lines(text.decode().splitlines(), [KEY])
     assert (found.chains, found.open, found.other) == (1, 0, 0) and found.lines > 2, text
     return text
 

@@ -84,7 +84,7 @@ def test_invalid_namespace_is_refused_before_any_request(safe, server):
 
 
 def test_the_namespace_of_the_store_is_not_that_of_a_secret(safe):
-    result = safe("-n", "demo", "list", SAFE_SERVER="", SAFE_TOKEN_FILE="", SAFE_CA_FILE="")
+    result = safe("--store-namespace", "demo", "list", SAFE_SERVER="", SAFE_TOKEN_FILE="", SAFE_CA_FILE="")
     assert result.code == 2 and "no kubeconfig" in result.error and "`list --namespace" in result.error
 
 

@@ -6,21 +6,17 @@ import subprocess
 import sys
 
 import pytest
-from msgspec.structs import replace
 
 from raftsafe.client.errors import ClientError
 from raftsafe.client.http import answer_of
-from raftsafe.model.levels import Level
-
-from ...waiting import with_growing_timeout
 
 
 @pytest.mark.parametrize(
     ("module", "words", "package", "extra"),
     [
-        ("node", ["init-identity", "identity"], "cryptography", "node"),
-        ("node", [], "msgspec", "node"),
-        ("statefulset", ["run"], "msgspec", "control"),
+        ("raftsafe.node", ["init-identity", "identity"], "cryptography", "node"),
+        ("raftsafe.node", [], "msgspec", "node"),
+        ("raftsafe.control", ["run"], "msgspec", "control"),
         ("raftsafe.cli", ["list"], "msgspec", "cli"),
     ],
 )
@@ -44,26 +40,6 @@ def test_a_refusal_by_an_older_node_names_its_release_as_the_cause(status, detai
     with pytest.raises(ClientError, match="runs a release before") as caught:
         answer_of(status, {}, json.dumps({"detail": detail, "code": "any"}).encode(), "safe-0")
     assert caught.value.code == "any" and "upgrade the store" in caught.value.hint
-
-
-def test_a_released_node_that_waits_for_the_level_does_not_blame_some_nodes():
-    detail = "some nodes of this store do not support this feature yet"
-    assert (
-        "waits for the store's level" in answer_of(503, {}, json.dumps({"detail": detail}).encode(), "safe-0").message
-    )
-
-
-@pytest.mark.level(Level.FIRST)
-def test_a_feature_that_waits_for_the_level_says_when_it_rises(safe, server, monkeypatch):
-    status, wait = server.node.raft.status, "all members support level 2; it rises in 5 h 3 min if they still do"
-    monkeypatch.setattr(server.node.raft, "status", lambda: replace(status(), level_waits_for=(wait,)))
-    result = with_growing_timeout(
-        lambda seconds: safe("quota", "set", "a", "--secrets", "1", "--timeout", str(seconds)),
-        lambda result: wait in result.error,
-    )
-    assert (
-        result.code == 3 and "waits for level 6, and the store is at level 1" in result.error and wait in result.error
-    )
 
 
 def test_a_version_conflict_says_how_to_check_the_secret(safe):

@@ -49,10 +49,10 @@ def test_commands_work(safe) -> None:
 
 def test_every_module_of_the_commands_can_be_imported(safe) -> None:
     script = """
-import importlib, pkgutil, statefulset
+import importlib, pkgutil
 import raftsafe.node.__main__, raftsafe.node.backup.reader  # for `safe backup verify --recovery-key`
-for module in pkgutil.walk_packages(statefulset.__path__, "statefulset."):
-    if module.name.split(".")[1] in ("chaos", "cli", "client", "doctor", "exposure", "kube", "transport"):
+for name in ("raftsafe.cli", "raftsafe.client", "raftsafe.kube", "raftsafe.terminal", "raftsafe.dev.chaos"):
+    for module in pkgutil.walk_packages(importlib.import_module(name).__path__, f"{name}."):
         print(importlib.import_module(module.name).__name__)
 """
     done = without_linux(safe, script=script)

@@ -5,9 +5,9 @@ import contextlib
 import click
 import pytest
 
+from raftsafe.cli.help_sections import long_name
 from raftsafe.cli.parsing import REPEATABLE_OPTIONS
 from raftsafe.cli.run import run
-from raftsafe.cli.spellings import long_name
 from raftsafe.client.errors import ClientError
 
 from .every_command import EVERY

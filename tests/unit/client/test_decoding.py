@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-import statefulset
 from raftsafe.client.decoding import to_json
 from raftsafe.model.api.answers import Rollout, Secret, Sidecar, Standing
 from raftsafe.model.api.answers_cluster import Status
@@ -106,5 +105,6 @@ def test_one_broken_node_does_not_hide_the_others(node):
 
 
 def test_only_the_route_table_spells_a_path():
-    files = Path(statefulset.__file__).parent.rglob("*.py")
+    files = list((Path(__file__).parents[3] / "statefulset" / "raftsafe").rglob("*.py"))
+    assert files
     assert [file.name for file in files if re.search(r"""["' ]/v1/""", file.read_text())] == []

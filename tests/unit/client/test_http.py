@@ -11,17 +11,13 @@ from raftsafe.client.errors import REFUSED, UNAVAILABLE, USAGE, ClientError
 from raftsafe.client.failures import failure_of, unavailable
 from raftsafe.client.http import Answer, answer_of
 from raftsafe.client.links import tls
-from raftsafe.client.retries import UNKNOWN_OUTCOME_MESSAGES, Failure, Retries, Stop
+from raftsafe.client.retries import Failure, Retries, Stop
 from raftsafe.kube.transport.http import ProtocolError
 from raftsafe.kube.transport.stream import NoRouteError
-from raftsafe.model.api.requests import NUMBERED
 from raftsafe.model.errors import (
     LEVEL_TOO_LOW,
-    NODE_TOKEN_REJECTED,
     UNKNOWN_KEY,
-    UNKNOWN_OUTCOME,
     UNKNOWN_QUERY,
-    UNKNOWN_ROUTE,
     Rejected,
     Retry,
     SafeError,
@@ -29,7 +25,6 @@ from raftsafe.model.errors import (
 )
 from raftsafe.node.api import problems
 from raftsafe.node.api.context import deadline_error
-from raftsafe.sidecar.wire import reasons
 
 A = "https://a:1"
 
@@ -144,44 +139,18 @@ def received(error: SafeError) -> ClientError:
 def test_a_subcode_does_not_depend_on_the_message_and_leaves_the_code():
     error = received(level_too_low("any words", "wait"))
     assert (error.code, error.subcode, error.exit_code) == ("unavailable", LEVEL_TOO_LOW, UNAVAILABLE)
-    assert received(Rejected("any words", subcode=UNKNOWN_QUERY)).is_unknown_query
-    assert received(Rejected("any words", subcode=UNKNOWN_KEY)).is_unknown_key
+    assert received(Rejected("any words", subcode=UNKNOWN_QUERY)).subcode == UNKNOWN_QUERY
+    assert received(Rejected("any words", subcode=UNKNOWN_KEY)).subcode == UNKNOWN_KEY
     assert received(Rejected("any words")).subcode == ""
-
-
-@pytest.mark.parametrize(
-    ("message", "subcode"),
-    [
-        ("not all nodes of this store know how to keep that yet", LEVEL_TOO_LOW),
-        ("the store cannot keep the field .env before it has level 2", LEVEL_TOO_LOW),
-        ("the query has a key that does not exist, or one twice", UNKNOWN_QUERY),
-        ("the body has a key that does not exist", UNKNOWN_KEY),
-        ("secret number 2: expected an object with known keys", UNKNOWN_KEY),
-        ("there is no such route", UNKNOWN_ROUTE),
-        ("the leader has changed; the cluster did not answer in time", UNKNOWN_OUTCOME),
-        ("the request did not complete within its deadline; a change may still take effect", UNKNOWN_OUTCOME),
-        ("the API server cannot check permissions: it returned 401", NODE_TOKEN_REJECTED),
-        ("the API server cannot check permissions: it returned 403", ""),
-    ],
-)
-def test_the_messages_of_released_nodes_get_their_subcode(message: str, subcode: str):
-    assert received(Rejected(message)).subcode == subcode
 
 
 @pytest.mark.parametrize(
     "error", [Retry("the leader has changed").unsure(), deadline_error()], ids=["unsure", "deadline"]
 )
-def test_an_unknown_outcome_is_recognized_by_old_and_new_clients(error: Retry):
-    assert any(words in error.message for words in UNKNOWN_OUTCOME_MESSAGES)
+def test_an_unknown_outcome_is_recognized_by_its_subcode(error: Retry):
     error.message = "any words"
     answer = problems.to_response(error, "r1")
     retries = Retries((A,), 0, 0.0, 1.0, patient=True)
     retries.next(0.0)
     retries.record(read(answer.status, answer.body))
     assert retries.next(2.0).unsure
-
-
-def test_the_words_that_released_programs_match_on_are_unchanged():
-    assert (*UNKNOWN_OUTCOME_MESSAGES, NUMBERED) == ("within its deadline", "did not answer in time", "secret number")
-    assert reasons.is_rejection("POST http://localhost/: the answer was 500")
-    assert all(map(reasons.is_absence, ("POST http://localhost/: connection refused", "no process nginx is seen")))

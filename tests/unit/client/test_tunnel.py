@@ -278,7 +278,7 @@ def test_context_and_namespace_select_the_store(laptop: Any) -> None:
     assert done.code == 2 and "nowhere" in done.error
     done = laptop("list", SAFE_NAMESPACE="elsewhere")
     assert done.code == 1 and "elsewhere" in done.error
-    done = laptop("-n", "raftsafe", "list", SAFE_SERVER="https://other:8500", SAFE_TOKEN_FILE="/x")
+    done = laptop("--store-namespace", "raftsafe", "list", SAFE_SERVER="https://other:8500", SAFE_TOKEN_FILE="/x")
     assert done.code == 2 and "SAFE_SERVER" in done.error, "two stores are meant"
 
 

@@ -13,7 +13,7 @@ import trustme
 
 from ...fakes.namespaces import unshare
 
-WITH_SWAP = "from raftsafe.sidecar.settings import _swap; _swap.can_be_swapped = lambda: True\n"
+WITH_SWAP = "from raftsafe.sidecar.settings import swap; swap.can_be_swapped = lambda: True\n"
 SCRIPT = """
 import ctypes, json, resource
 from raftsafe.control.__main__ import protect_memory

@@ -11,10 +11,10 @@ from raftsafe.sidecar.settings import environment as sidecar_settings
 
 def test_the_installed_command_is_preferred(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
-    assert programs.command("safe-node") == (str(tmp_path / "python"), "-m", "raftsafe.node")
+    assert programs.command("safe-node") == (str(tmp_path / "python"), "-P", "-m", "raftsafe.node")
     beside = tmp_path / "safe-node"
     beside.write_text("#!/bin/sh\n")
-    assert programs.command("safe-node") == (str(tmp_path / "python"), "-m", "raftsafe.node")
+    assert programs.command("safe-node") == (str(tmp_path / "python"), "-P", "-m", "raftsafe.node")
     beside.chmod(0o755)
     assert programs.command("safe-node") == (str(beside),)
 
@@ -38,6 +38,7 @@ def test_the_command_is_shown_as_it_can_be_typed(tmp_path: Path, monkeypatch: py
     assert programs.invocation("../a b/safe") == "'../a b/safe'"
     assert shlex.split(programs.invocation("/x/statefulset/raftsafe/cli/__main__.py")) == [
         sys.executable,
+        "-P",
         "-m",
         "raftsafe.cli",
     ]

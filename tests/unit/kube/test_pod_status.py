@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from raftsafe.kube import pod_status
+from raftsafe.model.kube.pod import decode
 
 
 def pod(name: str = "safe-0", ready: str = "True", uid: str = "u", **status: Any) -> dict[str, Any]:
@@ -114,4 +115,4 @@ def test_only_the_node_controller_makes_a_pod_unready_without_a_reason(reason, c
         {"type": "Ready", "status": "False", "reason": reason},
         {"type": "ContainersReady", "status": containers},
     ]
-    assert pod_status.abandoned({"status": {"conditions": conditions}}) is abandoned
+    assert decode({"status": {"conditions": conditions}}).status.is_abandoned is abandoned

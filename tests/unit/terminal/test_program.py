@@ -37,8 +37,8 @@ def run_with_crash(tmp_path):
 
 
 def run_main(run_with_crash, body):
-    script = f"import atexit, sys, threading\nfrom statefulset import _program\ndef main():\n    {body}\n"
-    return run_with_crash(sys.executable, "-c", script + "_program.run(main)")
+    script = f"import atexit, sys, threading\nfrom raftsafe.terminal import program\ndef main():\n    {body}\n"
+    return run_with_crash(sys.executable, "-c", script + "program.run(main)")
 
 
 def test_the_crash_ends_any_other_program(run_with_crash):
@@ -78,19 +78,12 @@ def test_threads_and_exit_handlers_finish_and_their_output_arrives(run_with_cras
 
 
 def test_output_that_is_lost_at_the_end_is_not_a_success():
-    script = "from raftsafe.terminal import _program; _program.run(lambda: print('result', end=''))"
+    script = "from raftsafe.terminal import program; program.run(lambda: print('result', end=''))"
     with open("/dev/full", "w") as full:
         done = subprocess.run([sys.executable, "-c", script], stdout=full, timeout=60, check=False)
     assert done.returncode == 120  # Python's code for that
 
 
 def test_an_uncaught_exception_is_not_a_success():
-    script = "from raftsafe.terminal import _program; _program.run(lambda: 1 / 0)"
+    script = "from raftsafe.terminal import program; program.run(lambda: 1 / 0)"
     assert subprocess.run([sys.executable, "-c", script], capture_output=True, timeout=60, check=False).returncode == 1
-
-
-@pytest.mark.parametrize("module", ["raftsafe.cli.__main__", "raftsafe.control.__main__"])
-def test_a_caller_of_main_keeps_control_of_its_process(module):
-    script = f"import sys\nfrom {module} import main\ntry:\n    main()\nexcept SystemExit:\n    sys.exit(42)"
-    done = subprocess.run([sys.executable, "-c", script, "--version=x"], capture_output=True, timeout=60, check=False)
-    assert done.returncode == 42

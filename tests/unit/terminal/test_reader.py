@@ -70,19 +70,8 @@ def test_an_error_does_not_repeat_the_path(path):
     assert "hunter2" not in str(caught.value)
 
 
-PACKAGE = Path(reader.__file__).parent
-OWN_FILES = (
-    "release/",
-    "released.py",
-    "reader.py",
-    "chaos/",
-    "chart/",
-    "controller/",
-    "dev/",
-    "identity/",
-    "injector/",
-    "manifests.py",
-)
+PACKAGE = Path(reader.__file__).parents[1]
+OWN_FILES = ("terminal/reader.py", "control/", "dev/", "install/")
 """These take no path to read from a user of `safe`: they read what the package ships, mounts or wrote itself."""
 READS = {"open", "fdopen", "read_text", "read_bytes", "readline", "readlines", "File", "input", "FileInput"}
 READS |= {"stdin.buffer", "stdin.read", "os.read", "load_verify_locations", "load_cert_chain", "cafile"}
@@ -104,8 +93,8 @@ ALLOWED = {
     ("kube/endpoint.py", "load_verify_locations"): "from memory",
     ("kube/files.py", "yaml.load_all"): "after structure.yaml_events",
     ("kube/provider.py", "open"): "for writing and locking",
-    ("output.py", "open"): "/dev/null",
-    ("structure.py", "yaml.parse"): "with its limits",
+    ("terminal/output.py", "open"): "/dev/null",
+    ("terminal/structure.py", "yaml.parse"): "with its limits",
     ("cli/input/kms_file.py", "yaml.load"): "after structure.yaml_events",
     ("cli/input/kms_file.py", "yaml.compose"): "after structure.yaml_events",
     ("cli/moves/values_file.py", "yaml.safe_load"): "after structure.yaml_events",

@@ -16,7 +16,7 @@ from raftsafe.terminal import output
 
 @dataclass(frozen=True)
 class OtherFile:
-    """Another release's file. A script written for 0.9.0 deploys it next, whatever we print."""
+    """Another release's file. A script that knows only that name deploys it next, whatever we print."""
 
     path: Path
     release: Release

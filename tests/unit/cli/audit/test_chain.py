@@ -8,8 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from raftsafe.cli.audit.chain import BrokenError, verify_lines
+from raftsafe.cli.audit.chain import BrokenError
 from raftsafe.node.audit.chain import Chain, last_position
+
+from .lines import verify_lines
 
 KEY, OTHER = b"k" * 32, b"o" * 32
 Lines = list[str]
@@ -166,7 +168,7 @@ def test_verify_command_reports_the_result(safe, tmp_path: Path) -> None:
     log, key = tmp_path / "audit.log", tmp_path / "key"
     log.write_text("\n".join(chained()) + "\n")
     key.write_text(KEY.hex() + "\n")
-    done = safe("audit", "verify", str(log), "--key", str(key))
+    done = safe("audit", "verify", str(log), "--audit-key", str(key))
     assert done.code == 0 and done.text.startswith("ok: 10 audit lines in 1 chain;"), done.error
     assert "authentic" in done.text
     piped = safe("audit", "verify", "-", "--json", stdin=log.read_bytes())
@@ -176,4 +178,4 @@ def test_verify_command_reports_the_result(safe, tmp_path: Path) -> None:
     assert broken.code == 1 and "line 5: chain safe-0.a: line 4 is missing" in broken.error
     assert safe("audit", "verify", "-", stdin=b"nothing\n").code == 1
     key.write_text("no key")
-    assert safe("audit", "verify", str(log), "--key", str(key)).code == 2
+    assert safe("audit", "verify", str(log), "--audit-key", str(key)).code == 2

@@ -131,9 +131,3 @@ def test_dry_run_does_not_compare_values_without_read_permission(safe, server):
         assert result.code == 0 and "perhaps updated" in result.text and "raftsafe-revealer" in result.error
     preview = safe("apply", "--dry-run", "-f", "-", stdin=b"secrets: {a/b: {value: new}}")
     assert preview.code == 0 and "the real run would be refused" in preview.error and "a/b" in preview.text
-
-
-def test_dry_run_names_fields_that_need_a_higher_level(safe):
-    declared = b'{"secrets": {"a/b": {"fields": {".dockerconfigjson": "x", "tls.crt": "x"}}}}'
-    error = safe("apply", "--dry-run=client", "-f", "-", stdin=declared).error
-    assert ".dockerconfigjson requires store level 2" in error and "tls.crt" not in error

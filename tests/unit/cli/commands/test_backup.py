@@ -9,8 +9,7 @@ import threading
 
 import pytest
 
-from raftsafe.model.api import requests
-from raftsafe.node.api import decoding
+from raftsafe.cli.run import run
 
 from ....fakes.safe_command import INSTALLED
 from ....waiting import until
@@ -46,6 +45,15 @@ def test_a_backup_and_its_key_are_read_from_pipes(safe, server, saved, tmp_path)
     assert twice.code == 2 and "standard input is used twice: for the file and for --recovery-key" in twice.error
 
 
+@pytest.mark.parametrize("name", ["json.py", "raftsafe/__init__.py"])
+def test_offline_verification_imports_nothing_from_the_working_directory(saved, tmp_path, monkeypatch, name):
+    (tmp_path / name).parent.mkdir(exist_ok=True)
+    (tmp_path / name).write_text("raise SystemExit('a file of the working directory ran')")
+    monkeypatch.delenv("PYTHONSAFEPATH", raising=False)
+    monkeypatch.chdir(tmp_path)
+    assert run(["backup", "verify", "backup", "--recovery-key", "key"]) == 0
+
+
 def test_keygen_writes_nothing_to_a_pipe_if_the_store_has_a_key(safe, saved):
     again = safe("backup", "keygen", "/dev/stdout")
     assert (again.code, again.out) == (1, b"") and "already has a recovery key" in again.error
@@ -68,7 +76,7 @@ def test_a_node_without_a_quorum_is_backed_up_with_local(safe, server, saved, tm
     server.node.raft.quorum = False
     refused = safe("backup", "save", str(tmp_path / "last"))
     assert refused.code == 3 and "add --local" in refused.error
-    result = safe("backup", "save", "--into", str(folder), "--local", "--prove", "--keep", "1", "--json")
+    result = safe("backup", "save", "--into", str(folder), "--local", "--verify", "--keep", "1", "--json")
     found = json.loads(result.text)
     assert (found["stale"], found["proved"], found["secrets"]) == (True, True, 2)
     assert "may be stale" in result.error and older.exists()
@@ -79,14 +87,6 @@ def test_local_backup_skips_an_empty_node_without_a_quorum(make_server, make_saf
     empty = make_server()
     empty.node.raft.quorum = server.node.raft.quorum = False
     assert make_safe(empty.url, server.url)("backup", "save", "-", "--local").code == 0
-
-
-def test_local_backup_retries_without_the_option_on_an_older_node(safe, server, saved, monkeypatch):
-    query = decoding.query  # 0.2.0 takes no query there
-    monkeypatch.setattr(decoding, "query", lambda kind, request: query(requests.Nothing, request) and kind())
-    assert safe("backup", "save", "-", "--local").code == 0
-    server.node.raft.quorum = False
-    assert "older than 0.3.0" in safe("backup", "save", "-", "--local").error
 
 
 @pytest.mark.parametrize("args", [("rollback", "a/b"), ("apply", "-f", "-", "--dry-run"), ("patch", "a/b")])
@@ -158,7 +158,9 @@ def test_restores_of_the_same_value_keep_the_last_different_one(safe, server, sa
     assert safe("backup", "save", str(tmp_path / "newer")).code == 0
     for _ in range(11):
         safe("put", "a/b", "--expires", "30d", stdin=b"newer")
-        done = safe("backup", "restore", str(tmp_path / "newer"), "--key", str(tmp_path / "key"), "--replace", "--yes")
+        done = safe(
+            "backup", "restore", str(tmp_path / "newer"), "--recovery-key", str(tmp_path / "key"), "--replace", "--yes"
+        )
         assert done.code == 0, done.error
     assert safe("rollback", "a/b", "--to", "1").code == 0
     assert server.node.value("a/b") == {"value": b"hunter2"}

@@ -82,7 +82,7 @@ def test_sidecars_explains_versions_that_differ_during_a_canary(safe, tried):
         == "payments/db: version 2 is in a canary, wave 1 of at most 3; the others have version 1\n"
     )
     assert not safe("sidecars", "--json").error
-    safe("rollout", "undo", "payments/db", "--why", "the orders stopped")
+    safe("rollout", "undo", "payments/db", "--reason", "the orders stopped")
     assert safe("sidecars").error == "payments/db: the canary of version 2 was undone: the orders stopped\n"
 
 
@@ -128,7 +128,7 @@ def test_status_names_the_workload_whose_first_pod_tries_the_value(safe, tried):
 
 
 def test_undone_canary_is_reported(safe, tried):
-    result = safe("rollout", "undo", "payments/db", "--why", "the orders stopped")
+    result = safe("rollout", "undo", "payments/db", "--reason", "the orders stopped")
     assert result.code == 0 and result.text.startswith("payments/db is at version 3")
     assert tried.node.value("payments/db") == {"value": b"one"}
     for wait in ((), ("--wait", "--timeout", "60")):
@@ -187,7 +187,7 @@ def test_read_commands_mark_a_version_in_its_canary(safe, tried):
         in safe("get", "payments/db").text
     )
     assert [row.split()[-1] for row in safe("history", "payments/db").text.splitlines()] == ["STATE", "canary", "kept"]
-    safe("rollout", "undo", "payments/db", "--why", "the orders stopped")
+    safe("rollout", "undo", "payments/db", "--reason", "the orders stopped")
     assert "payments/db  3 (2 undone) " in safe("list").text
     assert "canary:      the canary of version 2 was undone: the orders stopped" in safe("get", "payments/db").text
     states = [row.split()[-1] for row in safe("history", "payments/db").text.splitlines()]

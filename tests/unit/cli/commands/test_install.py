@@ -9,7 +9,6 @@ import yaml
 
 from raftsafe.cli.run import run
 from raftsafe.control.controller import bundle, settings
-from raftsafe.control.controller.safesecrets.reconcile import PLURAL
 from raftsafe.install import manifests
 
 pytestmark = pytest.mark.slow
@@ -128,7 +127,7 @@ def test_documented_uninstall_leaves_nothing_behind():
     before, _, after = text.partition(
         "(set -o pipefail; safe install OPTIONS | kubectl delete --ignore-not-found -f -) &&"
     )
-    assert before.rstrip().endswith(f"kubectl delete {PLURAL} --all -A")
+    assert before.rstrip().endswith("kubectl delete safesecrets --all -A")
     key, _, value = after.split()[5].partition("=")
     assert after.split()[:5] == ["kubectl", "delete", "configmaps", "-A", "-l"] and bundle.LABELS[key] == value
 
@@ -155,10 +154,10 @@ def test_monitor_labels_reach_what_prometheus_and_grafana_select(capsys):
 @pytest.mark.parametrize(
     ("variable", "arguments"),
     [
-        ("", ["-n", "other", "install"]),
+        ("", ["--store-namespace", "other", "install"]),
         ("", ["--namespace", "other", "install", "--namespace", "other"]),
         ("other", ["install"]),
-        ("third", ["-n", "other", "install"]),
+        ("third", ["--store-namespace", "other", "install"]),
         ("third", ["install", "--namespace", "other"]),
     ],
 )
@@ -170,13 +169,13 @@ def test_install_prints_the_store_that_the_option_or_variable_names(variable, ar
 
 
 def test_install_refuses_two_namespace_options_that_disagree(capsys):
-    assert run(["-n", "other", "install", "--namespace", "raftsafe"]) == 2
+    assert run(["--store-namespace", "other", "install", "--namespace", "raftsafe"]) == 2
     printed = capsys.readouterr()
     assert printed.out == "" and "different namespaces" in printed.err
 
 
 def test_chart_hint_names_the_namespace_of_the_global_option(tmp_path, capsys):
-    assert run(["-n", "other", "install", "--chart", str(tmp_path / "chart")]) == 0
+    assert run(["--store-namespace", "other", "install", "--chart", str(tmp_path / "chart")]) == 0
     assert "--namespace other " in capsys.readouterr().out
 
 

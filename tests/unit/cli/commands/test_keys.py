@@ -6,9 +6,7 @@ import pytest
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from raftsafe.model.errors import Rejected, level_too_low
-
-from ....waiting import with_growing_timeout
+from raftsafe.model.errors import Rejected
 
 AWAY = "safe-2 does not have the newest keys yet"
 COPY = "next: take a new copy of the Secret raftsafe-identity"
@@ -43,30 +41,12 @@ def test_key_commands_print_the_next_step(safe, server):
     )
 
 
-@pytest.mark.parametrize(("kind", "code"), [("data", 3), ("root", 0)])
-def test_retire_does_not_claim_erasure_that_a_node_cannot_confirm(safe, server, monkeypatch, kind, code):
+@pytest.mark.parametrize("kind", ["data", "root"])
+def test_retire_does_not_claim_erasure_that_a_node_cannot_confirm(safe, server, monkeypatch, kind):
     (ring,) = server.node.keys.view()
     monkeypatch.setattr(server.node.keys, "view", lambda: [replace(ring, kind=kind, erasing=UNSET)])
     result = safe("keys", "retire", kind)
-    assert result.code == code and "runs a version before 0.3.0" in result.error
-
-
-def test_retire_succeeds_on_a_released_node_if_the_data_key_was_never_rotated(safe, server, monkeypatch):
-    (ring,) = server.node.keys.view()
-    monkeypatch.setattr(server.node.keys, "view", lambda: [replace(ring, kind="data", id="1", older=(), erasing=UNSET)])
-    result = safe("keys", "retire", "data")
-    assert result.code == 0 and "nothing to retire" in result.text
-
-
-def test_retire_succeeds_at_a_level_that_has_no_key_rotation(safe, server, monkeypatch):
-    async def refuse(*_):
-        raise level_too_low("keys can be rotated when the store is at level 3", "wait")
-
-    monkeypatch.setattr(server.node.keys, "retire", refuse)
-    result = with_growing_timeout(
-        lambda seconds: safe("keys", "retire", "root", "--timeout", str(seconds)), lambda result: result.code == 0
-    )
-    assert result.code == 0 and "nothing to retire" in result.text
+    assert result.code == 1 and "upgrade the store" in result.error
 
 
 def test_token_that_one_node_finds_expired_is_tried_on_another(safe, server, monkeypatch):

@@ -60,7 +60,7 @@ def test_a_skipped_secret_is_named_with_exit_code_1(typed, server):
 
 def test_a_full_store_keeps_its_verified_backup(typed, server):
     server.node.store._limits = Limits(secrets=2)
-    result = typed("backup keygen k", "backup save b --prove")
+    result = typed("backup keygen k", "backup save b --verify")
     assert result.code == 0 and "the store is full" in result.error and typed("backup verify b").code == 0
 
 

@@ -102,16 +102,14 @@ def test_doctor_reports_patterns_values_and_settings(settings, level, words):
     assert found_level == level and words in what
 
 
-@pytest.mark.parametrize("verb", ["put", "patch"])
+@pytest.mark.parametrize("pattern", ["[^a]{32}", "base64:32"])
 @pytest.mark.level(Level.SECRET_ROTATION)
-def test_negated_set_is_not_sent_to_a_store_below_its_level(safe, server, monkeypatch, capsys, audited, verb):
+def test_a_pattern_that_an_old_store_misreads_is_not_sent(safe, server, monkeypatch, capsys, audited, pattern):
     for key, value in safe.env.items():
         monkeypatch.setenv(key, value)
-    assert run(["put", NAME, "--generate", "key=[^a]{32}"]) == 0  # generated locally, so no level is needed
-    audited.clear()
-    assert run([verb, NAME, "--generate", "key=[^a]{32}", "--rotate-every", "1d"]) == 3
-    assert "requires store level 9" in capsys.readouterr().err
-    assert f"admin.secret.{verb}" not in [line["event"] for line in audited]
+    assert run(["put", NAME, "--generate", f"key={pattern}", "--rotate-every", "1d"]) == 1
+    assert "upgrade the store" in capsys.readouterr().err
+    assert "admin.secret.put" not in [line["event"] for line in audited]
 
 
 @pytest.mark.parametrize("options", ["--dry-run", "--dry-run=client"])

@@ -21,7 +21,7 @@ def test_seal_with_a_key_file_does_not_contact_the_store(safe, server, tmp_path:
     key = safe("seal", "--print-key")
     assert key.code == 0 and len(key.text.strip()) == 44
     (tmp_path / "key").write_bytes(key.text.encode("utf-16"))  # as the > of PowerShell writes it
-    done = safe("seal", "a/b", "--key", str(tmp_path / "key"), stdin=b"v", SAFE_SERVER="https://127.0.0.1:1")
+    done = safe("seal", "a/b", "--sealing-key", str(tmp_path / "key"), stdin=b"v", SAFE_SERVER="https://127.0.0.1:1")
     assert done.code == 0, done.error
     assert server.node.sealing.open("a/b", "value", yaml.safe_load(done.text)["spec"]["sealed"]["value"]) == b"v"
 
@@ -34,8 +34,8 @@ def test_oversized_manifest_gets_a_server_side_apply_note(safe) -> None:
 
 def test_invalid_seal_arguments_are_refused(safe, tmp_path: Path) -> None:
     (tmp_path / "no-key").write_text("nonsense")
-    assert safe("seal", "a/b", "--key", str(tmp_path / "no-key"), stdin=b"v").code == 2
-    assert safe("seal", "a/b", "--key", str(tmp_path / "missing"), stdin=b"v").code == 2
+    assert safe("seal", "a/b", "--sealing-key", str(tmp_path / "no-key"), stdin=b"v").code == 2
+    assert safe("seal", "a/b", "--sealing-key", str(tmp_path / "missing"), stdin=b"v").code == 2
     assert safe("seal", stdin=b"v").code == 2
     stray = safe("seal", "a/b", "canary-value", stdin=b"")
     assert stray.code == 2 and "canary" not in stray.error

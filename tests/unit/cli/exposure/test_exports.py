@@ -87,7 +87,7 @@ EXPORTS = {
 def audit(tmp_path, capsys):
     """Runs an audit command on a log, and returns its JSON answer or its error."""
     (tmp_path / "key").write_text(bytes(32).hex())
-    options = {"verify": ("--key", str(tmp_path / "key")), "exposure": ("--offline", *QUESTION)}
+    options = {"verify": ("--audit-key", str(tmp_path / "key")), "exposure": ("--offline", *QUESTION)}
 
     def run_command(command, log, *more):
         (tmp_path / "log").write_bytes(log if isinstance(log, bytes) else log.encode())

@@ -36,7 +36,7 @@ def gaps(found):
 
 def test_a_range_includes_what_was_held_when_it_began(answer):
     log = Start().sent(1, 1).sent(2, 2).sent(11, 3).sent(21, 4).sent(12, 9, pod="web-2", machine="m2")
-    found = answer([log], "--machine", "m1", "--since", when(10), "--until", when(20))
+    found = answer([log], "--node", "m1", "--since", when(10), "--until", when(20))
     assert [(row["version"], row["before_range"]) for row in found["exposures"]] == [(2, True), (3, False)]
     assert found["rotate"] == ["shop/db"] and {row["state"] for row in found["exposures"]} == {"unchecked"}
     assert versions(answer([log], "--pod", "shop/web-1")) == [1, 2, 3, 4]
@@ -56,7 +56,7 @@ def test_a_pod_has_ended_only_after_a_goodbye_on_its_last_stream(answer):
         first = Start().pod("connected", 1).sent(1, 1)
         if end is not None:
             first.pod("disconnected", 5, claimed_goodbye=end)
-        return versions(answer([first, *others], "--machine", "m1", "--since", when(10))) == [1]
+        return versions(answer([first, *others], "--node", "m1", "--since", when(10))) == [1]
 
     def second(*events):
         start = Start("safe-1")
@@ -99,7 +99,7 @@ def test_store_node_on_the_queried_kubernetes_node_exposes_every_secret(answer):
     log = Start().add("node.serving", 1, machine="m9")
     log.add("admin.secret.put", 2, secret="bank/key", version=1, written_ms=2, result="ok")
     moved = Start(at=5).add("admin.secret.put", 6, secret="bank/key", version=2, written_ms=6, result="ok")
-    found = answer([log, moved], "--machine", "m9")
+    found = answer([log, moved], "--node", "m9")
     assert [(row["version"], row["how"]) for row in found["exposures"]] == [(1, ["replica"])]
     assert gaps(found)[0] == ("store", "safe-0", None, None)
 
@@ -109,7 +109,7 @@ def test_every_kind_of_gap_is_reported(answer):
         return Start(node).add("node.serving", 1, voters=["safe-0.a", "safe-1.b"])
 
     def found(*starts, until=60, after=False):
-        every = gaps(answer(starts, "--machine", "m1", "--until", when(until)))
+        every = gaps(answer(starts, "--node", "m1", "--until", when(until)))
         return [gap for gap in every if (gap[0] == "after") == after]
 
     first = whole("safe-0").add("keys.added", 2, key_id="1")
@@ -147,7 +147,7 @@ def test_text_from_a_log_stays_text_and_damage_is_reported(ask):
     ("options", "cause"),
     [
         ([], "give --pod"),
-        (["--machine", ""], "it is empty"),
+        (["--node", ""], "it is empty"),
         (["--pod", "web-1"], "NAMESPACE/NAME"),
         (["--user", "a", "--version", "1"], "needs --secret"),
         (["--user", "a", "--since", "yesterday"], "expected a time"),
@@ -165,14 +165,14 @@ def test_since_keeps_the_held_version_after_a_restore_restarts_the_numbers(answe
     log = Start()
     for at, version, written in ((1, 1, 1), (2, 2, 2), (3, 3, 3), (5, 1, 3), (6, 2, 6)):
         log.pod("sent", at, secret="shop/db", version=version, written_ms=T0 + written)
-    found = answer([log], "--machine", "m1", "--since", when(10))["exposures"]
+    found = answer([log], "--node", "m1", "--since", when(10))["exposures"]
     assert [(row["version"], row["written_ms"] - T0) for row in found] == [(2, 6), (3, 3)]
 
 
 def test_since_keeps_a_newer_value_when_the_clock_of_a_lost_store_node_was_ahead(answer):
     lost = Start().pod("sent", 8, secret="shop/db", version=3, written_ms=T0 + 1)
     restored = Start("safe-1").pod("sent", 6, secret="shop/db", version=2, written_ms=T0 + 5)
-    assert versions(answer([lost, restored], "--machine", "m1", "--since", when(10))) == [2, 3]
+    assert versions(answer([lost, restored], "--node", "m1", "--since", when(10))) == [2, 3]
 
 
 def test_a_backup_holds_versions_whose_successors_were_logged_twice(answer):

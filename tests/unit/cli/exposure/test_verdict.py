@@ -75,7 +75,7 @@ def test_a_restore_during_a_canary_gives_the_old_number_to_another_value(store, 
     store.do(f"backup keygen {tmp_path}/key")
     store.do(f"backup save {tmp_path}/backup")
     store.do("purge a/b --yes")
-    store.do(f"backup restore {tmp_path}/backup --key {tmp_path}/key --yes")
+    store.do(f"backup restore {tmp_path}/backup --recovery-key {tmp_path}/key --yes")
     restored = json.loads(store.do("history a/b --json"))["versions"]
     assert len({one["created_ms"] for one in restored}) == 1 < len(restored)
     store.stolen["version"] = restored[-1]["version"]  # as in a new store, whose numbers start again

@@ -9,18 +9,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftsafe.cli import effects
-from raftsafe.cli.advice import emptied_fields, removal_notes, rotation_warnings, takeover_warnings, write_warnings
 from raftsafe.cli.commands.seal import manifest
 from raftsafe.cli.sealing import seal
 from raftsafe.client.connection import Connection
-from raftsafe.client.http import Client
 from raftsafe.control.controller.safesecrets.secrets import SecretReconciler
 from raftsafe.control.controller.store import Store
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import in_cluster
-from raftsafe.model.api import requests, routes
-from raftsafe.model.attributes import KEPT, Attributes
+from raftsafe.model.attributes import KEPT
 from raftsafe.node.canaries.consumers import ConsumerFinder
 
 from ....fakes.cluster import Refusal
@@ -292,23 +288,3 @@ def test_value_of_a_kubernetes_secret_or_of_another_secret_arrives_as_its_fields
     assert copied == {"key": binary, "user": base64.b64encode(b"app").decode()}
     without_values = shop.safe("put", "shop/copy", "--from-json", "-", stdin=shop.safe("get", NAME, "--json").out)
     assert without_values.code == 2 and "--reveal" in without_values.error
-
-
-def test_released_functions_still_print_their_warnings(shop, capsys):
-    def said(function, *arguments, **keywords):
-        function(*arguments, **keywords)
-        return capsys.readouterr().err
-
-    later = Attributes(not_before_ms=1 << 42)
-    declared = requests.Declared(name=NAME, generate={"pin": PATTERN}, rotate_every="1d", applier=APPLIER)
-    with Client(Connection((shop.server.url,), shop.folder / "ca.pem", shop.folder / "token"), 30) as client:
-        assert "has no field pin" in said(takeover_warnings.check_put, client, NAME, declared, ["pin"])
-        assert "has no field pin" in said(takeover_warnings.check_declared, client, [declared])
-        assert "add an overlap" in said(rotation_warnings.warn_declared, client, [declared])
-        assert write_warnings.warn_of_declared(client, [declared]) == {}
-        emptying = requests.Put(fields={"password": b""})
-        answer = emptied_fields.send(client, routes.PUT_SECRET, NAME, emptying, ["password"])
-        assert "no value for password" in capsys.readouterr().err
-        history = client.get(routes.HISTORY, NAME).data.versions
-        assert "left out user" in said(removal_notes.note_put, client, answer, history, canary=False)
-        assert "lose it until" in said(effects.warn_of_later_start, answer, later, canary=False)

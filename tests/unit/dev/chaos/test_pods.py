@@ -8,6 +8,7 @@ times faster than real time, with a faster writer, and grace periods 20 times fa
 import json
 import os
 import signal
+import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -24,7 +25,7 @@ from raftsafe.dev.chaos.permissions import PERMISSIONS
 from ....fakes.apiserver import ApiServer
 from ....fakes.chaos_run import NODES, OWN, Harm, Machine, Reader, install, refusals, rights, use_kubeconfig
 from ....fakes.cluster import Cluster, Document, Refusal
-from ....fakes.kubelet import Kubelet, admitted
+from ....fakes.kubelet import Kubelet, admitted, command, process
 from ....waiting import until
 
 pytestmark = pytest.mark.nightly
@@ -95,7 +96,7 @@ def report(capsys: pytest.CaptureFixture[str], *more: str, duration: str = "5s")
         (["chaos", "pods", "--yes"], {}, "--namespace"),
         ([*SHORT, "--yes"], {"SAFE_SERVER": "https://x:8500"}, "SAFE_SERVER is set"),
         (["--context", "safe-dev-viewer", *SHORT, "--yes"], {}, "`safe dev` has no pods"),
-        (["-n", "other", *SHORT, "--yes"], {}, "two namespaces are specified"),
+        (["--store-namespace", "other", *SHORT, "--yes"], {}, "two namespaces are specified"),
         (SHORT, {}, "there is no terminal"),
         ([*SHORT[:4], "--yes", "--duration", "5s", "--interval", "9s"], {}, "at least two intervals"),
         ([*SHORT[:4], "--yes", "--duration", "9h"], {}, "at most 2h"),
@@ -292,6 +293,18 @@ def test_a_node_that_does_not_come_back_ends_the_run(world: World, capsys, monke
     assert code == 1 and any("not ready 0.5 s after" in line for line in found["wrong"]), found["wrong"]
     assert found["kills"] == 1, "no more are killed then"
     world.machine.stays_away.clear()
+    assert world.nothing_left()
+
+
+def test_an_image_without_the_programs_fails_at_once_with_the_step(world: World, capsys, monkeypatch) -> None:
+    def start_without_raftsafe(pod: Document, log: Path) -> Any:
+        return process([sys.executable, "-I", "-S", "-m", command(pod)[0]], log, {})
+
+    monkeypatch.setattr(world.machine, "start", start_without_raftsafe)
+    began = time.monotonic()
+    assert run(YES) == 1
+    assert time.monotonic() - began < pods.POD_START_TIMEOUT_SECONDS / 4
+    assert "upgrade the store" in capsys.readouterr().err
     assert world.nothing_left()
 
 

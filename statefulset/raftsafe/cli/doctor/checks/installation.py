@@ -24,7 +24,7 @@ OPTIONAL_OBJECTS: Final = ("ClusterRole", "PodDisruptionBudget", "NetworkPolicy"
 REQUIRED_ROLES: Final = ("raftsafe-review", "raftsafe-control")
 """Prefixes of the roles that are required although their kind is optional."""
 _LATER_POLICIES: Final = ("raftsafe-control-", "raftsafe-retain", "raftsafe-orphan")
-"""Prefixes of the policies that a store of an earlier release lacks. Their absence is a warning too."""
+"""Prefixes of the policies whose absence is only a warning."""
 
 
 def is_absent(facts: Facts) -> bool:

@@ -115,7 +115,10 @@ class CanaryEvents:
         self._workloads: dict[tuple[str, int], set[Workload]] = {}
 
     def reconcile(self) -> bool:
-        """Record the Events that are due. Return False if the store refuses to list canaries. Raises UnavailableError."""
+        """Record the Events that are due. Return False if the store refuses to list canaries.
+
+        Raises UnavailableError.
+        """
         try:
             canaries = self._store.canaries()
             self._report_untried({name for name, canary in canaries.items() if canary.state == "running"})

@@ -8,9 +8,9 @@ from raftsafe.cli.doctor.facts import Facts, Unknown
 from raftsafe.cli.doctor.findings import examine
 from raftsafe.cli.doctor.gathering import gather
 from raftsafe.client.retries import Failure
-from raftsafe.control.controller.api_access import SERVER_UNTRUSTED, TOKEN_REJECTED
 from raftsafe.control.controller.replacement.facts import Member
 from raftsafe.node.kube.kube_api import _describe_error_status
+from raftsafe.sidecar.wire.sentences import SERVER_UNTRUSTED, TOKEN_REJECTED
 
 from ..healthy import facts, installed, levels, node, said
 

@@ -51,8 +51,8 @@ def test_namespace_leaves_out_the_troubles_of_others(namespace, levels):
 def test_namespace_limits_the_readers(monkeypatch, arguments, named):
     readers = [Reader(f"Pod {each}/web", frozenset({f"{each}/*", "*/*"}), frozenset()) for each in ("shop", "shop-2")]
     found = facts(installed=installed(readers=readers), secrets=[secret(grants=["*/*"])])
-    monkeypatch.setattr("raftsafe.cli.doctor.target.find_target", lambda *_: SimpleNamespace(describe=lambda: "test"))
-    monkeypatch.setattr("raftsafe.cli.doctor.gathering.gather.gather_from", lambda *_: found)
+    monkeypatch.setattr("raftsafe.cli.commands.doctor.find_target", lambda *_: SimpleNamespace(describe=lambda: "test"))
+    monkeypatch.setattr("raftsafe.cli.commands.doctor.gather_from", lambda *_: found)
     monkeypatch.setattr("raftsafe.cli.doctor.moves.gathering.gather.for_cluster", lambda *_: Unknown("not listed"))
     printed = CliRunner().invoke(doctor, ["--json", *arguments], catch_exceptions=False).stdout
     assert [each["what"].split()[1] for each in json.loads(printed)["checks"] if each["check"] == "readers"] == named

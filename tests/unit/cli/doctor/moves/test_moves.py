@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -250,7 +251,7 @@ import raftsafe.cli.doctor.moves.gathering.gather
 from tests.unit.cli.doctor.documents import examine
 print(examine({text!r}, secrets=[]))
 """
-    said = subprocess.run([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True, check=True).stdout
+    said = subprocess.check_output([sys.executable, "-c", script], cwd=Path(__file__).parents[5], text=True)
     assert "only with Jinja2" in said
     assert "not in the store" in said
 

@@ -15,6 +15,7 @@ from raftsafe.install.installation import NODE_LABELS, pod_names
 from raftsafe.kube import pod_status
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import in_cluster
+from raftsafe.model.kube.pod import decode
 
 from ....cli.doctor.healthy import status
 
@@ -41,7 +42,7 @@ def test_a_pod_is_marked_only_if_a_majority_cannot_reach_it(api: Any, third: Any
 
     pods = {name: api.cluster.read("", "pods", "raftsafe", name) for name in pod_names(3)}
     assert [name for name, pod in pods.items() if not pod_status.is_serving(pod)] == marked
-    assert all(pod_status.abandoned(pods[name]) for name in marked)
+    assert all(decode(pods[name]).status.is_abandoned for name in marked)
     assert api.cluster.denied == []
 
 
