@@ -13,7 +13,7 @@ from raftsafe.model.kube import pods
 from raftsafe.model.kube.workloads import RESTARTED_AT
 from raftsafe.node.base.clock import SystemClock
 from raftsafe.node.canaries import replicas, workloads
-from raftsafe.node.kube.census import Census, reading_of
+from raftsafe.node.kube.census import Census
 
 pytestmark = pytest.mark.slow
 
@@ -114,7 +114,7 @@ async def test_heavy_pod_uses_exactly_the_secrets_that_it_names(secret):
     census = census_of(listed)
 
     def answers(found):
-        return {each.name: (secret in each.variables, bool(each.variables), reading_of(each, secret)) for each in found}
+        return {each.name: (secret in each.variables, bool(each.variables), each.reads.of(secret)) for each in found}
 
     whole = [each for each in map(census._parse_pod, listed) if pods.mode_for(each.sidecars, secret)]
     assert answers(await census.of(record(secret))) == answers(whole)

@@ -14,9 +14,7 @@ from raftsafe.client.rollouts.cut_off import RunningPod
 from raftsafe.kube import pod_health
 from raftsafe.model.kube.pod import decode
 from raftsafe.node.base.clock import SystemClock
-from raftsafe.node.kube import health as observed_health
 from raftsafe.node.kube.census import Census
-from raftsafe.node.rotations import pod_status
 
 LABELS = {"web-abc": {"pod-template-hash": "abc"}, "shop-abc": {"rollouts-pod-template-hash": "abc"}}
 
@@ -52,12 +50,12 @@ def in_node(pod):
     ],
 )
 def test_workload_of_a_pod(owner, workload, in_log, is_restartable):
-    """The names in the log are those of 0.7.0, and must not change."""
+    """Users see the names in the log, so they must not change."""
     pod = pod_of(owner)
-    assert pod_health.observe(pod, 0).workload == pod_health.workload_name(pod["metadata"]) == workload
+    assert pod_health.observe(pod, 0).workload == workload
     assert charges.of_live_pod(pod).workload == tuple(workload.split())
     assert in_node(pod).group == f"team/{in_log}"
-    assert in_node(pod).workload == pod_status.workload(pod["metadata"]) == (in_log if is_restartable else "")
+    assert in_node(pod).workload == (in_log if is_restartable else "")
 
 
 def at(minute):
@@ -137,12 +135,3 @@ def test_only_a_canary_counts_a_lack_of_memory_as_a_crash(reason, is_reported):
     pod = running_pod(reason)
     assert in_node(pod).status.crashes == 2
     assert (pod_health.observe(pod, 0).crash is not None) is is_reported
-
-
-def test_the_released_tuple_has_the_same_health():
-    pod = decode(running_pod())
-    status, health = pod_status.parse(running_pod()), observed_health.of(pod, observed_health.probe_times(pod))
-    assert observed_health.Health(*status, is_sidecar_down=True, passes_own_probes=True) == health
-    assert (status.is_sidecar_down, status.is_up, status.is_disrupted) == (True, True, False)
-    assert [status.is_stable(health.looping_until_ms + more) for more in (-1, 0)] == [False, True]
-    assert not pod_status.PodStatus().is_sidecar_down

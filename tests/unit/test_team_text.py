@@ -32,7 +32,7 @@ from raftsafe.kube.api import Api
 from raftsafe.model import shell
 from raftsafe.model.api.answers import Secret, Sidecar
 from raftsafe.model.kube import pods
-from raftsafe.node.kube.census import Census, reading_of
+from raftsafe.node.kube.census import Census
 from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 
 from ..fakes.answers import made
@@ -272,7 +272,7 @@ def test_a_store_node_reads_the_pod(caplog, texts, kind):
     parsed = Census(None, "", ManualClock())._parse_pod(pod)
     assert (parsed.full_name, parsed.status.crashes) == ("team/web-0", 1)
     assert re.fullmatch(r"team/[\w.-]+/[a-z0-9.-]+", parsed.group)
-    assert reading_of(parsed, "team/db") is not None
+    assert parsed.reads.of("team/db") is not None
     assert pods.template_requests({"metadata": pod["metadata"]}, "team", "", "team/db") in (True, False)
     assert_no_internal_error(caplog)
 

@@ -8,9 +8,8 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta
 
-from raftsafe.model.levels import Level
 from raftsafe.sidecar.settings import duration
-from raftsafe.sidecar.wire import names, sentences
+from raftsafe.sidecar.wire import names
 
 MAX_INT: Final = (1 << 53) - 1
 """The largest integer that every JSON reader accepts without loss."""
@@ -83,10 +82,3 @@ def limits_of(name: str) -> Meta:
 def since_level(level: int) -> Meta:
     """Mark a stored field with the storage level that introduced it (a `Level`)."""
     return Meta(extra={"level": level})
-
-
-# Released names, which raftsafe itself no longer uses.
-WHY_NOT_KEPT: Final = sentences.WHY_NOT_KEPT
-ROTATIONS: Final = Level.SECRET_ROTATION
-CHANGE_RULES: Final = Level.CHANGE_RULES
-APPLICATIONS: Final = Level.APPLICATIONS

@@ -1,7 +1,7 @@
 """Converts the durations that users write into the form that is stored: up to six digits and one unit.
 
 Nodes of every release read the stored form (`raftsafe.model.basic.Duration`), so requests are converted before anything
-is proposed. Clients convert too, so that they work with older nodes.
+is proposed. Clients convert too.
 
 The units are ns, us, ms, s, m, h, d, w and y (365 days), as in `1.5h` or `720h0m0s`. A period or an overlap must be at
 least a second. It is shown in its stored form, so `1h30m` becomes `90m`.

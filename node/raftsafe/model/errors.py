@@ -11,7 +11,7 @@ No error holds a secret value: messages are made of names, sizes and codes.
 
 import os
 from typing import Final
-lazy import traceback  # not at the top, because `safe` imports this module on every start
+lazy import traceback  # `safe` imports this module on every start
 
 from raftsafe.sidecar.wire import sentences
 
@@ -118,8 +118,3 @@ def describe_unexpected(error: BaseException) -> str:
     frames = traceback.extract_tb(error.__traceback__, limit=-MAX_LOGGED_FRAMES)
     where = " < ".join(f"{os.path.basename(frame.filename)}:{frame.lineno}" for frame in reversed(frames))
     return f"{type(error).__name__} at {where or 'an unknown location'}"
-
-
-# Released names, which raftsafe itself no longer uses.
-NO_ANSWER: Final = sentences.NO_ANSWER
-PAST_DEADLINE: Final = sentences.PAST_DEADLINE

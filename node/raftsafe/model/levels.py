@@ -45,3 +45,10 @@ class Level:
     """Each version records its author, and a pod can stay unready until it has verified a version on trial."""
     ALWAYS_CANARY: Final = 16
     """A secret can require a canary for every new value."""
+
+
+LOWEST_WRITABLE: Final = Level.AUTHORS
+"""This version proposes changes only from this level on. It reads every lower one, and raises it to this one at once.
+
+It does not go further at once, because the wait for the next level is what allows a rollback.
+"""

@@ -115,6 +115,9 @@ def run_event_loop[Result](coroutine: Coroutine[Any, Any, Result]) -> Result:
 
 async def serve() -> bool:
     """Run the node until it stops. Returns whether it must restart."""
+    # Resolve the lazy import first. It takes long, and SIGTERM ends the process at once only until the handlers below
+    # are installed.
+    create_app = App
     share_heap()
     loaded = settings.load(os.environ)
     set_up_logging(loaded.log_level)
@@ -129,7 +132,7 @@ async def serve() -> bool:
     loop = asyncio.get_running_loop()
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signal_number, stop.set)
-    return await App(loaded, clock).run(stop)
+    return await create_app(loaded, clock).run(stop)
 
 
 def init_identity(options: argparse.Namespace) -> None:
@@ -273,8 +276,8 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: os._exit(EXIT_TERMINATED))
     unhandled.install_hooks()
     code = run_command(parse_arguments())
-    audit_log = sys.modules.get("raftsafe.node.audit.audit_log")  # not loaded unless a node ran
-    if audit_log is not None and not audit_log.uninstall(AUDIT_FLUSH_TIMEOUT_SECONDS):
+    has_audit_log = "raftsafe.node.audit.audit_log" in sys.modules  # not loaded unless a node ran
+    if has_audit_log and not audit_log.uninstall(AUDIT_FLUSH_TIMEOUT_SECONDS):
         print(f"{sentences.NODE_ERROR}the {sentences.LAST_AUDIT_LINES} could not be written", file=sys.stderr)
     sys.stdout.flush()
     sys.stderr.flush()

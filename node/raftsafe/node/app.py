@@ -152,7 +152,10 @@ class App:
         self._tasks: list[asyncio.Task[None]] = []
 
     def _key_date(self) -> int:
-        """Return the creation time to record in a new data key, or 0 if the store's level does not record one."""
+        """Return the creation time to record in a new data key, or 0 if the store's level does not record one.
+
+        A store of any level can be recovered, which gives it a new key.
+        """
         return self.clock.wall_ms() if self.store.level >= Level.KEY_ROTATION else 0
 
     def _create_key_management(self) -> tuple[KeyRotator, KmsSwitch | None, IdentityKeeper | None]:
@@ -234,9 +237,7 @@ class App:
             canary_waits=lambda record: self._canaries.waiting(record),  # noqa: PLW0108  # it is created later
             canary_pause=lambda record: self._canaries.pause(record),  # noqa: PLW0108
             passed_version=lambda record: self._canaries.passed_version(record),  # noqa: PLW0108
-            find_consumers=ConsumerFinder(
-                self.tokens.kube_api, self.settings.namespace, self.clock, lambda: self.store.level
-            ).find,
+            find_consumers=ConsumerFinder(self.tokens.kube_api, self.settings.namespace, self.clock).find,
             logins=self._logins,
             restart_trouble=lambda: self._secret_keeper.restart_trouble if self._secret_keeper else "",
             peer_ca_ends_ms=self.keys.peer_ca_ends_ms,
@@ -431,7 +432,3 @@ class App:
         self.keys.tls.renew()
         self._renewed_ms = self.clock.wall_ms()
         log.info("certificates renewed")
-
-
-# Released names, which raftsafe itself no longer uses.
-ROTATES = Level.KEY_ROTATION

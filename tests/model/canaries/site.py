@@ -361,7 +361,7 @@ class Site(Cluster):
 
     def consumers(self, name):
         api = SimpleNamespace(request=self._list, may_restart=self._may_restart, may_evict=self._may_evict)
-        finder = ConsumerFinder(api, "raftsafe", self.drivers[self.leader]._clock, lambda: self.store.level)
+        finder = ConsumerFinder(api, "raftsafe", self.drivers[self.leader]._clock)
         consumers = asyncio.run(finder.find(self.store.get(name)))
         assert not consumers.error
         return consumers

@@ -9,7 +9,7 @@ from raftsafe.cli.commands.versions import _default_rollback_version
 from raftsafe.client.errors import ClientError
 from raftsafe.model.api import requests, routes
 from raftsafe.model.errors import Rejected, Retry
-from raftsafe.node.canaries.driver import audited_command
+from raftsafe.node.canaries.commands import audited_command
 from raftsafe.node.canaries.progress import Admission
 from raftsafe.node.canaries.startup import WorkloadStep
 from raftsafe.node.rotations import applier
@@ -388,7 +388,7 @@ async def next_wave(world, intent, has_hold=False):
         raise NotApplicable
     wave = canary.wave + 1 if canary.pods else 1
     more = {1: {"pod": f"shop/{FIRST_POD}"}, 2: {"bound": 1 << 31}}.get(wave, {})
-    await world.commit(*audited_command(Admission(wave, **more), record, world.origin(), world.store.level, has_hold))
+    await world.commit(*audited_command(Admission(wave, **more), record, world.origin(), has_hold))
     if wave == OVER:
         return Done(intent.for_all_pods(intent.newest), Action.PROMOTE, world.audit[-1])
     return Done(intent, None if wave == 1 and canary.is_paused else Action.NEXT_WAVE, world.audit[-1])
@@ -398,7 +398,7 @@ async def admit_account(world, intent):
     """The store lets new pods of the application start with the version on trial."""
     record = world.record
     step = Admission(record.trying.wave, account=f"shop/{APPLICATION}", restart_stage="first")
-    await world.commit(*audited_command(step, record, world.origin(), world.store.level))
+    await world.commit(*audited_command(step, record, world.origin()))
     return Done(intent, Action.NEXT_WAVE, world.audit[-1])
 
 
@@ -407,14 +407,14 @@ async def admit_first_pod(world, intent):
     record = world.record
     first = FirstPod("shop/Deployment/web", f"shop/{APPLICATION}", 1, uid="first", steps=1)
     step = WorkloadStep(Admission(record.trying.wave), (first,))
-    await world.commit(*audited_command(step, record, world.origin(), world.store.level))
+    await world.commit(*audited_command(step, record, world.origin()))
     return Done(intent, None if record.trying.is_paused else Action.NEXT_WAVE, world.audit[-1])
 
 
 async def admit_other_workload(world, intent):
     """During a pause, the store gives the version to a pod of a second workload that reloads it."""
     step = WorkloadStep(Admission(1), wave_pods=(f"shop/{FIRST_POD}", "shop/worker-0"))
-    await world.commit(*audited_command(step, world.record, world.origin(), world.store.level))
+    await world.commit(*audited_command(step, world.record, world.origin()))
     return Done(intent, None, world.audit[-1])
 
 
@@ -422,7 +422,7 @@ async def admit_all_accounts(world, intent):
     """The first workload has passed, and another is skipped."""
     record = world.record
     step = Admission(record.trying.wave, restart_stage="all", tried=True, skipped=(("shop/Deployment/old", "paused"),))
-    await world.commit(*audited_command(step, record, world.origin(), world.store.level))
+    await world.commit(*audited_command(step, record, world.origin()))
     return Done(intent, Action.NEXT_WAVE, world.audit[-1])
 
 

@@ -197,7 +197,7 @@ class SimNode:
         return self._manager.changed or self.clock.now() >= self.core.tick_due
 
     def refuses(self, member: str, *, new: bool, known: int) -> bool:
-        """As node/raftsafe/node/raft/peers.py does. A replaced member is not told so here: it keeps trying, as an older release does."""
+        """As node/raftsafe/node/raft/peers.py does. A replaced member is not told so here: it keeps trying."""
         assert self.core is not None
         replaced = membership_manager.replaced_by(self.core, member, new=new, peer_config_index=known)
         decision = self.core.membership.decide_peer(name_of(member), self.world.configured, known)

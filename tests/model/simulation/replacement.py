@@ -1,7 +1,7 @@
 """Disconnects a Kubernetes node, and replaces its pod while the old member still runs. The old member returns at any
 point and stays, while leaders change and all members restart.
 
-Replaced members are never told to stop here, because those of an older release cannot be.
+Replaced members are never told to stop here, because the notice may never reach them.
 """
 
 from typing import Any

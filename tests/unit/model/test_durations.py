@@ -8,7 +8,6 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-import statefulset
 from raftsafe.model import durations
 from raftsafe.model.basic import milliseconds
 from raftsafe.node import settings as node_settings
@@ -65,7 +64,7 @@ def test_any_text_is_converted_or_refused(text):
 
 
 def test_crd_uses_the_shared_expression():
-    crd = yaml.safe_load((Path(statefulset.__file__).parent / "base/crd.yaml").read_text())
+    crd = yaml.safe_load((Path(__file__).parents[3] / "statefulset/base/crd.yaml").read_text())
     spec = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]
     assert spec["rotateEvery"]["pattern"] == spec["overlap"]["pattern"] == f"^{duration.POSITIVE}$"
 

@@ -69,7 +69,7 @@ class Opened:
     def __init__(self, folder: Path, cluster: str) -> None:
         self.identity = folder / "identity"
         self.rings = identity.load(self.identity)
-        root = RootKey(*self.rings.private(ROOT))
+        self.root = root = RootKey(*self.rings.private(ROOT))
         keys = FileKeys(root, cluster)
         self.store = Store()
         self.wal = Wal(Folder(folder / "data"), keys)

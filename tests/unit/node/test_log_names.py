@@ -9,10 +9,10 @@ import pytest
     ("module", "name"),
     [
         ("raftsafe.node.api.middleware", "node.admin"),
-        ("raftsafe.node.delivery.greeter", "raftsafe.node.delivery.server"),
-        ("raftsafe.node.delivery.heartbeat", "raftsafe.node.delivery.heartbeat"),
-        ("raftsafe.node.delivery.hub_runner", "raftsafe.node.delivery.server"),
-        ("raftsafe.node.delivery.server", "raftsafe.node.delivery.server"),
+        ("raftsafe.node.delivery.greeter", "node.delivery.server"),
+        ("raftsafe.node.delivery.heartbeat", "node.delivery.heartbeat"),
+        ("raftsafe.node.delivery.hub_runner", "node.delivery.server"),
+        ("raftsafe.node.delivery.server", "node.delivery.server"),
         ("raftsafe.node.base.listener.acceptor", "node.door.acceptor"),
     ],
 )

@@ -5,9 +5,11 @@ frozen too, because two nodes diverge if they read a command or word a rejection
 an upgrade would lose or change data: fix the code, never the vectors.
 """
 
+import base64
 import contextlib
 import dataclasses
 import os
+import shutil
 import socket
 import subprocess
 import sys
@@ -20,9 +22,11 @@ import httpx
 import msgpack
 import pytest
 
-from raftsafe.model.levels import Level
+from raftsafe.model.levels import LOWEST_WRITABLE, Level
 
 # All that this file knows of the product's modules.
+from raftsafe.node.backup.header import RECOVERY_KEY, StoreKeys
+from raftsafe.node.backup.reader import BackupReader
 from raftsafe.node.crypto import encrypted_identity, identity
 from raftsafe.node.store.command_bytes import decode, encode
 from raftsafe.node.store.levels import NEWEST, RELEASES
@@ -30,7 +34,7 @@ from raftsafe.node.store.records import Limits
 from raftsafe.node.store.store import Store
 
 from ...waiting import poll, until
-from .stored import SESSION, VECTORS, Opened, digest, rows, vector
+from .stored import SESSION, VECTORS, Opened, digest, flat, rows, vector
 
 STORES = [(f"store_v{level}", name) for level in RELEASES for name in ("log-only", "with-snapshot")]
 STORES.append(("store_v2_names", "with-snapshot"))
@@ -111,11 +115,29 @@ def test_stored_results_are_returned_again(case: tuple[Opened, Any]) -> None:
     assert store.list(limit=1000) == opened.store.list(limit=1000)
 
 
+@pytest.mark.parametrize("level", RELEASES)
+def test_backup_has_every_version_of_its_store(level: int, tmp_path: Path) -> None:
+    """The release that took the backup had first added a recovery key to the store."""
+    expected = vector(f"store_v{level}/expected.json")
+    opened = Opened(unpacked(f"store_v{level}/with-snapshot", tmp_path), expected["cluster"])
+    opened.close()
+    reader = BackupReader(StoreKeys(opened.root, expected["cluster"]).unwrap)
+    records = reader.feed((VECTORS / f"store_v{level}/backup").read_bytes()) + reader.finish()
+    saved = {record.name: record for record in records if record.name != RECOVERY_KEY}
+    stored = {record.name: record for record in opened.store.list(limit=1000) if record.name != RECOVERY_KEY}
+    assert saved.keys() == stored.keys()
+    for name, record in stored.items():
+        assert flat(saved[name]) == flat(record), name
+        for old in (*saved[name].history, saved[name].content()):
+            assert reader.open(name, old) == opened.keyring.open_value(name, old.generation, old.write_id, old.sealed)
+
+
 class Node:
     """A real process on an unpacked store. Its peers are gone and the API server is away."""
 
-    def __init__(self, folder: Path, cluster: str, log: Path, away: str, **more: str) -> None:
+    def __init__(self, folder: Path, cluster: str, log: Path, away: str, stored_level: int, **more: str) -> None:
         identity = folder / "identity"
+        self.stored_level = stored_level
         self.socket = folder / "run" / "admin.sock"
         settings = {
             "SAFE_NAME": "safe-0",
@@ -160,13 +182,17 @@ class Node:
 
 
 @contextlib.contextmanager
-def started(level: str, name: str, folder: Path, **settings: str) -> Iterator[Node]:
-    """A node with that store."""
+def started(level: str, name: str, folder: Path, *, empty: bool = False, **settings: str) -> Iterator[Node]:
+    """A node with that store, or with only its identity if `empty`."""
+    unpacked(f"{level}/{name}", folder)
+    if empty:
+        shutil.rmtree(folder / "data")
     with socket.socket() as held:  # bound and not listening: whoever dials it is refused
         held.bind(("127.0.0.1", 0))
         away = f"127.0.0.1:{held.getsockname()[1]}"
         cluster = vector(f"{level}/expected.json")["cluster"]
-        node = Node(unpacked(f"{level}/{name}", folder), cluster, folder / "log", away, **settings)
+        stored_level = int(level.split("_")[1].removeprefix("v"))
+        node = Node(folder, cluster, folder / "log", away, stored_level, **settings)
         try:
             node.wait_ready()
             yield node
@@ -184,7 +210,7 @@ def running(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 
 
 @pytest.mark.slow
-def test_the_oldest_store_rises_level_by_level(tmp_path: Path) -> None:
+def test_the_oldest_store_rises_to_the_newest_level(tmp_path: Path) -> None:
     """By itself, when the node has been able to read the next one for long enough."""
     with started("store_v1", "with-snapshot", tmp_path, SAFE_LEVEL_AFTER="0.5") as node:
         before = node.client.get("/v1/secrets").json()
@@ -216,6 +242,33 @@ def test_node_recognizes_a_retried_stored_request(running: tuple[Node, Any]) -> 
         found = node.write(sent["method"], sent["path"], content=sent["body"].encode(), headers=headers)
         assert found.status_code == sent["status"] and same(found.json(), sent["answer"]), sent["key"]
     assert node.client.get("/v1/secrets").json() == before
+
+
+def assert_accepts_a_write(node: Node) -> None:
+    path = "/v1/secrets/upgrade/new"
+    assert node.write("PUT", path, json={"fields": {"value": base64.b64encode(b"new").decode()}}).status_code == 200
+    assert node.client.get(path).json()["version"] == 1
+
+
+@pytest.mark.slow
+def test_stored_store_rises_only_as_far_as_needed_and_accepts_a_write(running: tuple[Node, Any]) -> None:
+    node, _ = running
+    assert_accepts_a_write(node)
+    assert node.client.get("/v1/status").json()["level"] == max(node.stored_level, LOWEST_WRITABLE)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("level", RELEASES)
+def test_backup_is_restored_to_a_new_store_which_accepts_a_write(level: int, tmp_path: Path) -> None:
+    secrets = vector(f"store_v{level}/expected.json")["stores"]["with-snapshot"]["secrets"]
+    live = {secret["name"] for secret in secrets if not secret["deleted"]}
+    backup = (VECTORS / f"store_v{level}/backup").read_bytes()
+    with started(f"store_v{level}", "with-snapshot", tmp_path, empty=True) as node:
+        headers = {"Content-Type": "application/vnd.raftsafe.backup"}
+        restored = node.write("POST", "/v1/backup/restore", content=backup, headers=headers)
+        assert restored.status_code == 200, restored.text
+        assert set(restored.json()["restored_names"]) == live | {RECOVERY_KEY}
+        assert_accepts_a_write(node)
 
 
 def test_limits_match_those_of_the_stored_rejections() -> None:

@@ -597,7 +597,3 @@ class Problem(Answer, frozen=True, kw_only=True):
     ] = UNSET
     hint: str = ""
     request_id: str = ""
-
-
-# Released names, which raftsafe itself no longer uses.
-NOTIFY_DETAIL = sentences.NOTIFY_DETAIL

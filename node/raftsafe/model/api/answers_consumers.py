@@ -32,7 +32,7 @@ class Consumer(Answer, frozen=True, kw_only=True):
     probes_only_port: Annotated[bool, doc("Its readiness and startup probes only open a TCP connection.")] = False
     no_first_pod: Annotated[
         str, one_of("", *NoFirstPod, description="Why a canary would restart its workload without one pod going first.")
-    ] = NoFirstPod.LEVEL.value  # a node before 0.7.0 omits it
+    ] = NoFirstPod.LEVEL.value
     serviceaccount: Annotated[str, doc("The service account of the pod.")] = ""
     if_disconnected: Annotated[
         str, one_of("", *CAUSES, description="The cause if no node serves this pod; empty if it needs no connection.")

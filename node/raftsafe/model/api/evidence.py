@@ -68,7 +68,7 @@ class PodFacts(NamedTuple):
     """How a pod uses one secret. The first five come from its sidecar or its spec, the others from the API server."""
 
     notify: str = ""
-    """none, signal, http or restart. For a sidecar before 0.5.0: "sent" once it has notified, and "" until then."""
+    """none, signal, http or restart. If the sidecar names none: "sent" once it has notified, and "" until then."""
     verifies: bool = False
     pinned: bool = False
     """Its application reads the secret only at startup."""

@@ -444,7 +444,3 @@ class KmsChange(Request, frozen=True, kw_only=True):
     """Whether the identity is to be stored encrypted by the KMS."""
 
     enabled: Annotated[bool, about(hint='send {"enabled": true} or {"enabled": false}')]
-
-
-# Released names, which raftsafe itself no longer uses.
-NUMBERED: Final = sentences.NUMBERED

@@ -3,10 +3,7 @@
 Only Kubernetes knows such a pod, so the cause comes from its status and from its service account.
 """
 
-from collections.abc import Mapping
-from typing import Any, Final
-
-lazy from raftsafe.model.kube.pod import decode  # here, so that `safe` starts without it
+from typing import Final
 
 ACCOUNT_RECREATED: Final = "account_recreated"
 ACCOUNT_DELETED: Final = "account_deleted"
@@ -33,11 +30,3 @@ def cause(pod_created_ms: int, account_created_ms: int | None, sidecar_down: boo
         return SIDECAR_DOWN
     is_recreated = account_created_ms > max(pod_created_ms, now_ms - _RENEWAL_MS)
     return ACCOUNT_RECREATED if is_recreated else NO_CONNECTION
-
-
-# Released names, which raftsafe itself no longer uses.
-
-
-def is_sidecar_down(pod: Mapping[str, Any]) -> bool:
-    """Return whether the status of a Pod object shows that a long-running sidecar is not ready."""
-    return decode(pod).is_sidecar_down

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
+from raftsafe.model.kube.documents import Document
 
 
 def selects(selector: Document, labels: Mapping[str, str]) -> bool:

@@ -225,15 +225,6 @@ def mode_for(sidecars: Iterable[Request | tuple[str, frozenset[str]]], secret: s
     return "run" if "run" in modes else "init" if modes else ""
 
 
-# Released names, which raftsafe itself no longer uses.
-
-
-def owner(pod: Mapping[str, Any]) -> str:
-    """Return Kind/name of the pod's controller, or "". A kind of an extension is followed by its API group."""
-    controller = decode(pod).metadata.controller
-    return controller.kind_and_name if controller else ""
-
-
 def is_ours(container: Mapping[str, Any]) -> bool:
     """Return whether a container is a sidecar or waits for one, and so is no part of the application."""
     return convert(container, Container).is_ours

@@ -3,7 +3,7 @@
 import math
 from typing import NamedTuple
 
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
+from raftsafe.model.kube.documents import Document
 
 
 class Step(NamedTuple):

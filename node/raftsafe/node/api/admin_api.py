@@ -1,7 +1,6 @@
 """Provides what all handlers share: the node's services, pacing, consistent reads, and proposing changes.
 
-The *local copy* is this node's replica of the store. Values are encrypted before they are proposed. The store applies
-only the rules of its level, so this module makes the checks that older levels lack.
+The *local copy* is this node's replica of the store. Values are encrypted before they are proposed.
 """
 
 import functools
@@ -17,10 +16,10 @@ from raftsafe.model.api.answers_changes import EFFECTS, Written
 from raftsafe.model.api.queries import ReadQuery
 from raftsafe.model.api.requests import Request
 from raftsafe.model.api.routes import UPDATE_CLUSTER
-from raftsafe.model.errors import Rejected, Retry, level_too_low
-from raftsafe.model.levels import Level
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.model.quota import OWN
-from raftsafe.node.api import audit, auth, cleanups, context, pattern_level, problems, window_level
+from raftsafe.node.api import audit, auth, cleanups, context, problems
 from raftsafe.node.api.idempotency import IdempotencyKeys
 from raftsafe.node.api.interfaces import Services
 from raftsafe.node.api.limits import MAX_REQUESTS, RequestLimits
@@ -29,7 +28,7 @@ from raftsafe.node.api.window import SLOT_BYTES
 from raftsafe.node.store import authors, commands
 from raftsafe.node.store.command_bytes import encode
 from raftsafe.node.store.commands import RID_SIZE, Origin
-from raftsafe.node.store.proposing import check_unmarked, with_settled_attributes
+from raftsafe.node.store.proposing import require_writable
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Rehearsal
 from raftsafe.node.writes.editor import Editor
@@ -252,6 +251,12 @@ class AdminApi:
         rid = self._idempotency.request_id(call.request, subject, call.data, clock.token(RID_SIZE), part)
         return {"rid": rid, "t": clock.wall_ms(), "actor": authors.actor_of(subject)}
 
+    async def require_writable(self) -> None:
+        """Raise Retry if the store's level is too low for any change."""
+        if self.services.store.level < LOWEST_WRITABLE:
+            await self.wait_until_current()  # only the local copy may be that old, as on a new volume
+            require_writable(self.services.store.level)
+
     async def commit(self, command: commands.Command) -> Written:
         """Propose a change to one secret, and return its response. Raises the store's rejection, or Retry."""
         return _to_written(await self.propose(command))
@@ -264,9 +269,8 @@ class AdminApi:
         auth.require_authorized()
         ctx = context.current()
         store = self.services.store
-        data = self._encode(command)
-        # Below this level, the store's result does not say what happened to a canary or rotation in progress.
-        predicted = store.predict_effects(command) if store.level < Level.CHANGE_RULES else {}
+        await self.require_writable()
+        data = encode(command, store.level)
         if (
             # Concurrent large changes count towards pacing, unless there is no other namespace to delay.
             len(data) >= SLOT_BYTES
@@ -278,11 +282,10 @@ class AdminApi:
         ctx.proposed = True
         audit.record_command(ctx, command)
         audit_late = functools.partial(self._audit.write_late, ctx, isinstance(command, commands.Grant))
-        with_window = window_level.affected(store, command)
         in_cleanup = cleanups.affected(store, command)
         result = await self.proposals.propose(command.rid, data, ctx.remaining_seconds(), audit_late)
         cleanups.mark(result, command, in_cleanup)
-        return window_level.with_warning(predicted | result, command, with_window)
+        return result
 
     async def wait_until_applied(self, index: int) -> None:
         """Wait until the local copy has the change that this request committed at `index`. Raises Retry."""
@@ -295,30 +298,12 @@ class AdminApi:
 
         `rehearsal` is the store's dry run, which accumulates the effects of the commands that it is given.
         """
-        self._encode(command)
-        with_window = window_level.affected(self.services.store, command)
+        level = self.services.store.level
+        require_writable(level)
+        encode(command, level)  # it raises for a command that exceeds a limit or the level
         result = _unpack_result(rehearsal.answer(command))
         cleanups.mark(result, command, cleanups.affected(self.services.store, command))
-        return window_level.with_warning(result, command, with_window)
-
-    def _encode(self, command: commands.Command) -> bytes:
-        """Encode a command for the store's level, after any checks that an older level does not make itself."""
-        store = self.services.store
-        if store.level < Level.MARKS and store.answered(command.rid) is None:
-            check_unmarked(store.get, command)
-        if store.level < Level.CHANGE_RULES:
-            pattern_level.check(store, command)
-            command = with_settled_attributes(store.get, command)
-        return encode(command, store.level)
-
-    def check_pause(self, pause: bool) -> None:
-        """Raise Retry if a write asks a store for a pause that it cannot make, even if no canary would begin."""
-        if not pause:
-            return
-        level = self.services.store.level
-        if level < Level.PAUSES:
-            message = f"a pause requires store level {Level.PAUSES}, and the store is at level {level}"
-            raise level_too_low(message, hint="`safe status` shows when the level rises, or what blocks it")
+        return result
 
     def editor(self, origin: Origin, name: str, grants: tuple[str, ...] | None = None, pause: bool = False) -> Editor:
         """Return an editor that builds commands for the secret `name`, and sets its `grants` if given."""

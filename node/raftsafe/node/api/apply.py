@@ -24,7 +24,6 @@ from raftsafe.model.api.requests import Apply, Declared
 from raftsafe.model.attributes import KEPT, WINDOW_KEPT
 from raftsafe.model.basic import MAX_INT
 from raftsafe.model.errors import Rejected, Retry
-from raftsafe.model.levels import Level
 from raftsafe.model.quota import RESOURCES
 from raftsafe.node.api import (
     always_canary,
@@ -73,7 +72,6 @@ async def apply(api: AdminApi, call: Call[Apply, ApplyQuery]) -> Applied:
         len(declared) - 1 + sum(len(secret.sealed) + GENERATE_COST * len(secret.patterns) for secret in declared)
     )
     await batch_rights.require_puts(api.services, declared)
-    api.check_pause(any(secret.pause for secret in declared))
     await api.admit_to_namespace(declared[0].name.partition("/")[0], len(call.data))
     declared = await _resolve_values(api, declared)
     if call.query.dry_run:
@@ -130,7 +128,7 @@ def _needs_stored_value(api: AdminApi, secret: Declared) -> bool:
     if record is None:
         return False
     may_have_certificate = any(map(pem.may_have_blocks, secret.fields.values()))
-    return may_have_certificate or _supplies_password(secret, record) or _may_repeat(api, secret, record)
+    return may_have_certificate or _supplies_password(secret, record) or _may_repeat(secret, record)
 
 
 async def _resolve_values(api: AdminApi, declared: tuple[Declared, ...]) -> tuple[Declared, ...]:
@@ -189,7 +187,7 @@ async def _dry_run(api: AdminApi, declared: tuple[Declared, ...], origin: Origin
     needed = [secret.name for secret in required if _needs_stored_value(api, secret)]
     readable = await batch_rights.readable(api.services, declared, needed)
     findings = await _check_for_dry_run(api, declared, commands.time_ms(origin), readable)
-    compared = [secret for secret in required if _may_repeat(api, secret, store.get(secret.name))]
+    compared = [secret for secret in required if _may_repeat(secret, store.get(secret.name))]
     readable &= {secret.name for secret in compared}
     unknown = {secret.name for secret in compared if _supplied_values(secret)} - readable
     # The command is None if no secret would change.
@@ -241,19 +239,16 @@ def _supplied_values(secret: Declared) -> dict[str, bytes]:
     return {field: value for field, value in secret.fields.items() if field not in secret.patterns}
 
 
-def _recognizes_revert(api: AdminApi, secret: Declared) -> bool:
-    """Return whether declaring the values from before a canary ends that, instead of trying them in a new one.
-
-    Nodes before 0.10.0 do so only with a pause, and the result must not depend on which node gets the request.
-    """
-    return secret.pause or (secret.canary and api.services.store.level >= Level.AUTHORS)
+def _recognizes_revert(secret: Declared) -> bool:
+    """Return whether declaring the values from before a canary ends that, instead of trying them in a new one."""
+    return secret.pause or secret.canary
 
 
-def _may_repeat(api: AdminApi, secret: Declared, record: Record | None) -> bool:
+def _may_repeat(secret: Declared, record: Record | None) -> bool:
     """Return whether the values may be the stored ones, or those from before the running canary."""
     if _has_same_sizes(secret, record):
         return True
-    if not _recognizes_revert(api, secret) or record is None or record.trying is None:
+    if not _recognizes_revert(secret) or record is None or record.trying is None:
         return False
     return _has_same_sizes(secret, record.settled())
 
@@ -334,7 +329,7 @@ def _commands_for(
             return [RepeatGuard(api, secret.name).keeping_way_back(put) for put in puts]
         if editor.needs_version(record, change := secret.over(WINDOW_KEPT)):
             return [*editor.puts(record, Action.SET_ACCESS, editor.settings_edit(change))]
-        return metadata_changes(secret, record, origin, api.services.store.level)
+        return metadata_changes(secret, record, origin)
     if always_canary.lacks_canary(record, secret):
         # Only safe-control gets here. If it got a canary without knowing, it would report Ready at once, take the undo
         # for somebody's change, and write the wrong value again without end.
@@ -344,7 +339,7 @@ def _commands_for(
     if secret.generate:
         # The audit line lists only the supplied fields as set, because the caller never sees the generated values.
         context.current().changes[secret.name] = {"fields_set": sorted(_supplied_values(secret))}
-    if _recognizes_revert(api, secret) and compare:
+    if _recognizes_revert(secret) and compare:
         puts = _without_needless_canary(api, record, puts)
     # The generated values of a new secret are provisional: a restore may still replace them.
     return [_mark_provisional(put) if secret.generate and record is None else put for put in puts]
@@ -363,12 +358,10 @@ def _shows_undo_to_end(api: AdminApi, secret: Declared, record: Record, origin: 
     # After the undo of its own values, a SafeSecret is applied again only when its spec has changed.
     if is_safe_control and canary.contents == "write" and authorship.is_from_safesecret(record, canary.version):
         return True
-    if not _recognizes_revert(api, secret):
+    if not _recognizes_revert(secret):
         return False
     if canary.pause:
         return True
-    if api.services.store.level < Level.AUTHORS:
-        return False  # nodes before 0.10.0 write nothing
     if canary.contents != "write":
         return False  # no file reverts a rotation, so its failure stays visible
     # safe-control also applies unchanged specs, which must not hide the undo of somebody's put.
@@ -420,13 +413,13 @@ def fields_equal(fields: Mapping[str, bytes], other: Mapping[str, bytes]) -> boo
     return fields.keys() == other.keys() and all(equal)
 
 
-def metadata_changes(declared: Declared, record: Record, origin: Origin, level: int) -> list[commands.Part]:
+def metadata_changes(declared: Declared, record: Record, origin: Origin) -> list[commands.Part]:
     """Return the commands that update the grants and attributes of a secret whose fields already match."""
     changes: list[commands.Part] = []
     current = set(record.grants)
     wanted = set(record.grants if declared.grants is None else declared.grants)
     unwanted = current - wanted
-    if declared.grants is not None and record.open_grants and level >= Level.APPLICATIONS:
+    if declared.grants is not None and record.open_grants:
         # The grants are "open": nobody has set them yet, so pods may keep the secret's file from a lost store. Any
         # revocation closes them, which removes that file from the workloads that have no grant.
         unwanted = unwanted or {"*/*"} - wanted
@@ -461,16 +454,13 @@ def _build_response(api: AdminApi, declared: Iterable[Declared], findings: Findi
     ctx.index = result["index"]
     ctx.secret_versions = tuple((name, version) for name, (version, _) in changed.items())
     results = []
-    lacks_marks = api.services.store.level < Level.MARKS
     for secret in declared:
         record = api.services.store.get(secret.name)
         # The result lists only the secrets that have changed.
         unchanged = (record.version if record is not None else 0, "unchanged")
         version, outcome = changed.get(secret.name, unchanged)
-        # "untried" means that a version skipped its canary. A store below level 5 does not report that. It accepts no
-        # canary on a deleted secret, so only a newly created secret can be untried.
         effects = effects_on_secret(result, secret.name)
-        effects["untried"] = "untried" in effects or (secret.canary and outcome == "created" and lacks_marks)
+        effects["untried"] = "untried" in effects  # the version skipped its canary
         if outcome in ("unchanged", "changed") and record is not None and state_of(record).phase is Phase.CANARY:
             # The declared values are those on trial.
             effects["in_progress"] = {**effects.get("in_progress", {}), "canary": Fate.JOINED.value}

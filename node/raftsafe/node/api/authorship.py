@@ -31,7 +31,7 @@ def is_safe_control(actor: str, store_namespace: str) -> bool:
 def credit_safesecret(batch: commands.Batch, store_namespace: str) -> commands.Batch:
     """Name the SafeSecret as the author if this store's safe-control has sent the apply, as it does for nothing else.
 
-    Only the authenticated identity decides, so this also holds for a safe-control of an earlier release.
+    Only the authenticated identity decides.
     """
     if not is_safe_control(batch.actor, store_namespace):
         return batch

@@ -24,7 +24,7 @@ from raftsafe.node.api.audit import AdminAudit
 from raftsafe.node.api.context import RequestContext, current, deadline_error, enter
 from raftsafe.node.api.handlers import HANDLERS
 
-log = logging.getLogger("node.admin")  # the logger name that 0.1.0 released
+log = logging.getLogger("node.admin")
 
 READ_METHODS = frozenset({"GET", "HEAD"})
 """Methods that change nothing. Most are audited only when rejected, or monitoring would bury the changes."""
@@ -67,7 +67,7 @@ def middleware(api: AdminApi) -> Callable[[web.BaseRequest], Awaitable[web.Strea
             result = "ok"
         except Exception as error:
             if isinstance(error, Retry) and error.subcode == LEVEL_TOO_LOW:
-                # The feature needs a higher storage level, so say what keeps the store from reaching it.
+                # The request needs a higher storage level, so say what keeps the store from reaching it.
                 error.hint = "; ".join((*services.raft.status().level_waits_for, error.hint))
             response, result = _error_response(error, ctx)
         response.headers["X-Request-Id"] = ctx.request_id

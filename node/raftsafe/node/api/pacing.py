@@ -166,7 +166,7 @@ class Pacer:
     def receive_announcements(self, announcements: Mapping[str, Mapping[str, Any]]) -> None:
         """Favor the namespaces for which other nodes have announced a new arrival.
 
-        The announced "arrived" is (namespace, time); nodes before 0.3.0 do not send it.
+        The announced "arrived" is (namespace, time), and absent until a change has arrived at that node.
         """
         for node, parts in announcements.items():
             match arrival := parts.get("arrived"):

@@ -3,9 +3,6 @@
 A hidden pod keeps its entry, because clients merge the nodes' responses by pod name. Its names are replaced by
 *pseudonyms*, which are the same on every node but differ between secrets. The messages that it reported are omitted.
 
-Nodes before 0.3.0 show all names, which a client cannot match with pseudonyms. So pods are hidden only once no such
-node is connected. Otherwise, a pod that moved between an old and a new node would count twice.
-
 A hidden pod has the namespace `(other)`. Real names need the permission to list sidecars, or that namespace's secrets.
 The same applies to a service account of another namespace that the history shows as an author.
 """
@@ -31,7 +28,6 @@ from raftsafe.model.api.answers import (
 )
 from raftsafe.model.api.answers_consumers import HIDDEN_NOT_REPLACED, Consumer
 from raftsafe.model.kube.workload import JOB_KINDS, RESTARTABLE_KINDS
-from raftsafe.model.levels import Level
 from raftsafe.node.api import auth, context, views
 from raftsafe.node.api.interfaces import Services
 from raftsafe.node.store.records import Record
@@ -176,8 +172,6 @@ async def filter_for(
     others = _other_namespaces(records, named, own_namespaces)
     if not others:
         return PodFilter(services, own_namespaces)
-    if services.raft.lowest_level() < Level.MARKS:  # a node before 0.3.0 is connected
-        return PodFilter(services, shows_all=True)
     for need in (routes.LIST_SIDECARS, routes.LIST):
         if await auth.has_optional_permission(services, need):
             return PodFilter(services, shows_all=True)

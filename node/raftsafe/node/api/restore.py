@@ -22,7 +22,7 @@ from msgspec.structs import asdict, replace
 from raftsafe.model.api.answers_cluster import Contents, Note, Restored
 from raftsafe.model.api.queries import RestoreQuery
 from raftsafe.model.errors import Rejected
-from raftsafe.model.levels import Level
+from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.model.quota import INSTALLED
 from raftsafe.node.api import context, problems
 from raftsafe.node.api.admin_api import AdminApi, Call, raise_if_rejected
@@ -79,13 +79,17 @@ async def restore(api: AdminApi, call: Call[bytes, RestoreQuery]) -> Restored:
         details["verify_only"] = True
     async with receiving_backup(api, request):
         await api.wait_until_current()
+        if not query.verify_only:
+            await api.require_writable()
         reader = BackupReader(lambda header: _backup_key(api, header, query.key))
         # Secrets that were changed after this log index are left as they are. A dry run tells the caller its index.
         as_of = api.services.store.index if query.as_of is None else query.as_of
         verifier = BackupVerifier(reader)
         tally = RestoreTally(planned=partial)
         # Below the newest level, only the plan shows whether the store can hold what the backup has.
-        skips_plan = query.verify_only and api.services.store.level == NEWEST
+        # A store that takes no changes yet cannot make one.
+        has_useful_plan = LOWEST_WRITABLE <= api.services.store.level < NEWEST
+        skips_plan = query.verify_only and not has_useful_plan
         restorer = Restorer(api, reader, tally, selection, as_of, replace=query.replace and not skips_plan, dry=dry)
         async for records in receive_records(request, reader):
             decrypted = verifier.add(records)
@@ -98,14 +102,12 @@ async def restore(api: AdminApi, call: Call[bytes, RestoreQuery]) -> Restored:
     details |= tally.counts
     if not dry and not partial and (skipped := tally.steps["skipped"]):
         raise _incomplete_error(skipped[0], tally.counts["skipped"])
-    # From this level, the store saves the grants and attributes that a restore replaces.
-    undoable = api.services.store.level >= Level.MARKS
     return Restored(
         **asdict(restorer.add_notes(contents, verify_only=query.verify_only)),
         **tally.view(),
         dry_run=dry,
         as_of=as_of,
-        undoable=undoable,
+        undoable=True,
         quotas=restorer.quotas,
         recovery_keys_in_use=restorer.recovery_keys_in_use(),
         recovery_key_restored=restorer.restored_recovery_key is not None,
@@ -174,7 +176,6 @@ class Restorer:
             as_of,
             comparison.has_same_values,
             comparison.is_recreated,
-            comparison.has_open_grants,
             comparison.is_standby,
             comparison.has_in_history,
             comparison.has_same_current_values,
@@ -191,7 +192,6 @@ class Restorer:
         self._notes: list[Note] = []
         """The first notes about affected rotations and canaries. `_notes_count` counts all of them."""
         self._notes_count = 0
-        self._has_noted_authors = False
         self._untouched: set[tuple[str, str]] = set()
         """The backup's own notes, as (name, note), about secrets whose values this restore does not write."""
         self.duplicates = Duplicates()
@@ -213,28 +213,17 @@ class Restorer:
         """Restore the selected secrets among `records`. `decrypted` has their current values, and is emptied."""
         entries = self.select(records)
         self._commands.decrypted = decrypted
-        taken = await _gather(map(self._restore_group, self._groups(entries)))
-        steps = {step.name: step for group in taken for step in group}
+        group = self._group(entries)
+        steps = {step.name: step for step in await self._restore_group(group)} if group else {}
         steps |= await self._restore_each([(saved.name, saved) for saved in entries if saved.name not in steps])
         decrypted.clear()
         for saved in entries:
             if step := steps.get(saved.name):
                 self._tally.add(step, in_backup=True)
-                self._note_lost_author(saved, step)
                 if self._comparison.is_from_other_store():
                     self.duplicates.add(saved, step)
                 if step.action not in ("restored", "replaced") and not self._is_same_in_standby(step):
                     self._untouched.update((saved.name, note) for note in saved.notes)
-
-    def _note_lost_author(self, saved: BackupEntry, step: RestoreStep) -> None:
-        """Say that the store cannot keep authors yet. A note for each secret would crowd out the others."""
-        if self._store.level >= Level.AUTHORS or self._has_noted_authors:
-            return
-        if saved.saved.author and step.action in ("restored", "replaced"):
-            self._has_noted_authors = True
-            note = f"like all secrets, it is restored without its author, which needs storage level {Level.AUTHORS}"
-            self._notes.append(Note(name=saved.name, note=note))
-            self._notes_count += 1
 
     def _is_same_in_standby(self, step: RestoreStep) -> bool:
         """Return whether a secret with an applier needs no change, but pods still have it from the backup's store."""
@@ -308,18 +297,16 @@ class Restorer:
         store = self._store
         # Each key is (scope, resource).
         limits = tuple((*key, limit) for key, limit in saved if key not in store.quotas and key[0] != INSTALLED)
-        if not limits or store.level < Level.QUOTAS:
+        if not limits:
             return
         if not self._dry:
             raise_if_rejected(await self._writer.propose(commands.SetQuota(**new_origin(self._api), limits=limits)))
         self.quotas = context.current().details["quotas"] = len(limits)
 
-    def _groups(self, entries: Sequence[BackupEntry]) -> list[list[Record]]:
-        """Return groups of new secrets that one command each can create, which costs the nodes much less.
+    def _group(self, entries: Sequence[BackupEntry]) -> list[Record]:
+        """Return the new secrets that one command can create, which costs the nodes much less.
 
-        A restored value keeps its age. Below level RESTORED_TIMES a command has only one time, so a group consists of
-        secrets that were written together, as by one `safe apply`. Near the store's limits there are no groups, so that
-        the same secrets are skipped as in the dry run.
+        Near the store's limits there is no group, so that the same secrets are skipped as in the dry run.
         """
         store = self._store
         limits = self._store.limits
@@ -327,16 +314,15 @@ class Restorer:
         has_room = store.stored_bytes + room_needed <= limits.stored_bytes
         if self._dry or not has_room or store.stored_secrets + len(entries) > limits.secrets:
             return []
-        groups: dict[int | None, list[Record]] = {}
+        group = []
         for entry in entries:
             saved = entry.saved
             # Any other secret needs notes, or more than a put of its record.
             is_plain = entry.settled is saved and saved.rotation is None and saved.name != RECOVERY_KEY
             is_plain = is_plain and not saved.attributes.applier
             if is_plain and saved.weight <= MAX_GROUPED_BYTES and store.get(saved.name) is None:
-                shared_time = saved.written_ms if store.level < Level.RESTORED_TIMES else None
-                groups.setdefault(shared_time, []).append(saved)
-        return [group for group in groups.values() if len(group) > 1]
+                group.append(saved)
+        return group if len(group) > 1 else []
 
     async def _restore_group(self, secrets: Sequence[Record]) -> list[RestoreStep]:
         """Create the secrets with one command, and return their steps.

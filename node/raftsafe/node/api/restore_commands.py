@@ -14,7 +14,6 @@ from msgspec.structs import replace
 from raftsafe.model import patterns
 from raftsafe.model.attributes import NONE, Attributes
 from raftsafe.model.errors import Rejected
-from raftsafe.model.levels import Level
 from raftsafe.node.api import context, repeats
 from raftsafe.node.api.admin_api import AdminApi
 from raftsafe.node.api.values import comparer, decrypt_version
@@ -84,7 +83,7 @@ class RestoreCommands:
             origin["t"] = (saved.settled or saved.saved).written_ms  # the value keeps its age
         expect = ((step.name, 0 if existing is None else existing.index),)
         # An exempt batch is not subject to the namespace's quota.
-        batch = functools.partial(commands.Batch, **origin, expect=expect, exempt=self._store.level >= Level.QUOTAS)
+        batch = functools.partial(commands.Batch, **origin, expect=expect, exempt=True)
         if step.action == "regranted":
             return batch(changes=_regrant_commands(step, origin)), _describe_applier(step, existing)
         notes = rotation.describe_cancelled(existing)
@@ -95,7 +94,7 @@ class RestoreCommands:
             released, trial, settled, settled_notes = self._build_settled(origin, step, saved, existing)
             notes += _describe_applier(step, existing) + settled_notes
             notes += _describe_lost_mark(step.name, existing, step.after.attributes)
-        if saved.trial is not None and (self._store.level >= Level.MARKS or not settled):
+        if saved.trial is not None:
             trial += (self._build_held_back_put(origin, saved.trial, () if settled else step.after.grants),)
         if keeps := self._way_back(existing, settled):
             released, trial, settled = (_keeping(puts, keeps) for puts in (released, trial, settled))
@@ -230,9 +229,9 @@ class RestoreCommands:
     def _build_held_back_put(self, origin: Origin, trial: Record, grants: tuple[str, ...]) -> commands.Put:
         """Return the put of the backup's trial version. It is *held back*: it is stored, but no pod gets it.
 
-        If the store's level allows, it keeps its rotation settings (its `recipe`), for a rollback to it.
+        It keeps its rotation settings (its `recipe`), for a rollback to it.
         """
-        attributes = trial.recipe.over(NONE) if trial.rotation and self._store.level >= Level.CHANGE_RULES else NONE
+        attributes = trial.recipe.over(NONE) if trial.rotation else NONE
         attributes = attributes.with_always_canary(bool(trial.attributes.always_canary))
         put = self._build_put(origin, trial, self._open(trial), Access(grants, attributes))
         if not attributes.generate:
@@ -262,7 +261,7 @@ class RestoreCommands:
         return generated.after_write(given, attributes, fresh, saved.written_ms, saved, saved_fields)
 
     def _build_put(self, origin: Origin, saved: Record, fields: dict[str, bytes], access: Access) -> commands.Put:
-        """Return an encrypted put with the author of `saved`, marked as a restore if the store's level allows."""
+        """Return an encrypted put with the author of `saved`, marked as a restore."""
         put = self._api.sealed_put(
             origin,
             saved.name,
@@ -272,11 +271,11 @@ class RestoreCommands:
             grants=access.grants,
             attributes=access.attributes,
         )
-        restored_ms = self._api.services.clock.wall_ms() if self._store.level >= Level.CHANGE_RULES else None
+        restored_ms = self._api.services.clock.wall_ms()
         if self._store.get(saved.name) is None:
             # All fields are copies. The history would otherwise say that the author has added them.
             put = replace(put, untouched=(1 << len(put.fields)) - 1)
-        return replace(put, restore=self._store.level >= Level.MARKS, restored_ms=restored_ms, author=saved.author)
+        return replace(put, restore=True, restored_ms=restored_ms, author=saved.author)
 
 
 def _keeping(puts: Sequence[commands.Put], version: int) -> tuple[commands.Put, ...]:

@@ -6,7 +6,6 @@ was created again, usually from Git, in a store that replaces a lost one.
 
 from raftsafe.model.api.answers_changes import describe_brought_back
 from raftsafe.model.errors import Rejected
-from raftsafe.model.levels import Level
 from raftsafe.node.api.admin_api import AdminApi
 from raftsafe.node.api.logins import password_fields
 from raftsafe.node.api.values import decrypt_version, logins_of
@@ -74,13 +73,6 @@ class Comparison:
     def has_in_history(self, saved: Record, existing: Record) -> bool:
         """Return whether an older version in the store has the values of `saved`."""
         return any(self._is_same_version(saved.name, saved.content(), version) for version in existing.history)
-
-    def has_open_grants(self, existing: Record) -> bool:
-        """Return whether nobody has set or revoked the secret's grants, so that a restore may add to them.
-
-        A store below level MARKS does not record this, so an empty list counts there.
-        """
-        return existing.open_grants if self._store.level >= Level.MARKS else not existing.grants
 
     def is_recreated(self, saved: BackupEntry, existing: Record) -> bool:
         """Return whether `existing` was created as a replacement for the backup's secret, rather than only sharing its

@@ -11,7 +11,7 @@ which a patch and an apply accept.
 
 import functools
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
@@ -23,7 +23,6 @@ from raftsafe.model.api.queries import DeleteQuery
 from raftsafe.model.api.requests import Nothing
 from raftsafe.model.attributes import NONE, ONLY_APPLIER_KEPT, WINDOW_KEPT, Attributes
 from raftsafe.model.errors import Rejected, Retry
-from raftsafe.model.levels import Level
 from raftsafe.node.api import always_canary, auth, blank_fields, content_checks, context, repeats, secret_reads, values
 from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.certificates import checks
@@ -63,7 +62,6 @@ async def _put(api: AdminApi, call: Call[requests.Put, Nothing], origin: Origin)
         await auth.require(api.services, routes.UPDATE_GRANT, name)
         context.current().grants[name] = {"set": body.grants}
     await values.require_right_for_applier(api, name, body)
-    api.check_pause(body.pause)
     _reject_if_expired(api, body, origin)
     # A blank field must not replace a value. That cannot happen in a put that only creates, or in a retry.
     if body.blank_fields and body.if_version != 0 and api.services.store.answered(origin["rid"]) is None:
@@ -106,8 +104,6 @@ async def _commit_put(api: AdminApi, call: Call[requests.Put, Nothing], command:
     # Drop the plaintext, so that it does not stay in memory while the cluster commits.
     call.forget_body()
     command = guard.keeping_way_back(command)
-    if command.canary and api.services.store.level < Level.MARKS:
-        return await _commit_legacy_canary(api, command)
     return await api.commit(command)
 
 
@@ -170,17 +166,6 @@ def _fields_with_generated(api: AdminApi, name: str, body: requests.Put) -> dict
     api.limits.charge(values.GENERATE_COST * len(body.patterns))
     # No earlier version is passed, so every generated field gets its new value.
     return generated.after_write(body.fields, body, patterns.make_all(body.patterns), 0, None, {}).fields
-
-
-async def _commit_legacy_canary(api: AdminApi, command: commands.Put) -> Written:
-    """Commit a canary put on a store below level 5, and set `untried` in the response if the secret is new.
-
-    A new secret skips its canary and goes to all pods. Stores of those levels do not report that themselves.
-    """
-    await api.wait_until_current()
-    before = api.services.store.get(command.name)
-    answer = await api.commit(command)
-    return replace(answer, untried=True) if before is None or before.deleted else answer
 
 
 async def _require_update_unless_new(api: AdminApi, name: str, if_version: int | None, rid: bytes) -> None:
@@ -416,12 +401,3 @@ async def grants(api: AdminApi, call: Call[requests.Grants, Nothing]) -> Granted
         grants=granted,
         applier=_applier_of(record) if body.remove else UNSET,
     )
-
-
-# Released names, which raftsafe itself no longer uses.
-get = secret_reads.get
-history = secret_reads.history
-list_page = secret_reads.list_page
-COUNT_DELIVERED_COST: Final = secret_reads.COUNT_DELIVERED_COST
-COMPARED_BYTES_PER_UNIT: Final = secret_reads.COMPARED_BYTES_PER_UNIT
-SCANNED_SECRETS_PER_UNIT: Final = secret_reads.SCANNED_SECRETS_PER_UNIT

@@ -20,7 +20,6 @@ from raftsafe.model.api.queries import ValueQuery
 from raftsafe.model.api.requests import Nothing, Patch
 from raftsafe.model.attributes import KEPT, NONE, WINDOW_KEPT, Attributes, merge
 from raftsafe.model.errors import Rejected
-from raftsafe.model.levels import Level
 from raftsafe.node.api import always_canary, auth, blank_fields, content_checks, context, repeats, version_changes
 from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.api.logins import Logins, password_fields
@@ -196,12 +195,11 @@ async def patch(api: AdminApi, call: Call[Patch, Nothing]) -> Written:
     """Change or remove single fields or attributes of a secret, or promote or resume its canary."""
     if call.body.resume:
         context.current().changes[call.name] = {"fields_set": [], "resumed": True}  # audited even if rejected
-        resume = commands.Resume(**api.origin(call), name=call.name, if_version=call.body.if_version)
-        if api.services.store.level >= Level.AUTHORS:
-            resume = replace(resume, unchecked=call.body.unchecked)
+        resume = commands.Resume(
+            **api.origin(call), name=call.name, if_version=call.body.if_version, unchecked=call.body.unchecked
+        )
         return await api.commit(resume)
     await require_right_for_applier(api, call.name, call.body)
-    api.check_pause(call.body.pause)
     name = call.name
     body = call.body
     guard = RepeatGuard(api, call.name)
@@ -276,7 +274,7 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
             "fields_set": [],
             "promoted": True,
         }  # audited even if rejected
-        command = promotion(record, origin, body.if_version, api.services.store.level)
+        command = promotion(record, origin, body.if_version)
         audit_fields["untried"] = command.untried
         return command, {}
     is_repeat = _repeats_trial(api, record, body)  # RepeatGuard drops it, however far the canary has come

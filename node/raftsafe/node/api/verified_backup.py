@@ -1,6 +1,6 @@
 """Records the newest verified backup of this store.
 
-The record is a secret, so that every node has it, even an older release.
+The record is a secret, so that every node has it.
 
 A node writes the record after it has decrypted the whole backup itself. It does not take a backup job's word for it.
 """

@@ -171,6 +171,5 @@ class StoreKeys:
             "this store cannot decrypt the backup: its root key was retired, another store created it, or it was "
             "modified",
             code="conflict",
-            # The client may be of an earlier release, which knows only the old spelling.
-            hint="specify the recovery key file: --recovery-key FILE (--key FILE if `safe` is older than 0.4.0)",
+            hint="specify the recovery key file: --recovery-key FILE",
         )

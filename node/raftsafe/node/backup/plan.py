@@ -133,8 +133,6 @@ class RestorePlan:
     equal: Equal
     is_recreated: Callable[[BackupEntry, Record], bool]
     """Returns whether the store's record was created as a replacement for the backup's secret."""
-    has_open_grants: Callable[[Record], bool]
-    """Whether nobody has decided yet who gets the store's secret."""
     is_standby: Callable[[Record], bool] = lambda _: False
     """Whether no applier has confirmed the store's secret, and the backup is from another store."""
     has_in_history: Equal = lambda *_: False
@@ -219,7 +217,7 @@ class RestorePlan:
         `kept` is the step that leaves the secret as it is, and `saved` is its access in the backup. Generated values
         are restored only over *provisional* ones, which an apply generated and only the schedule has replaced since.
         """
-        grants_undecided = self.has_open_grants(stored)
+        grants_undecided = stored.open_grants
         needs_values = stored.provisional or self._lacks_released(entry, stored)
         if needs_values and (settled := settled_version(stored)) is not None:
             other_value = kept.other_value and not stored.provisional

@@ -4,7 +4,6 @@ import logging
 from collections.abc import Iterable
 from typing import Any
 
-from raftsafe.model.levels import Level
 from raftsafe.node.canaries.progress import Rollback
 from raftsafe.node.canaries.startup import WorkloadStep
 from raftsafe.node.canaries.trial import Step
@@ -18,12 +17,9 @@ log = logging.getLogger("node.canary")
 
 
 def audited_command(
-    step: Step, record: Record, origin: commands.Origin, level: int, has_hold: bool = False
+    step: Step, record: Record, origin: commands.Origin, has_hold: bool = False
 ) -> tuple[commands.Command, AuditEvent]:
-    """Build the command for a step of the canary of `record`, and its audit event.
-
-    `level` is the store's level. Below MARKS, the store cannot record that a version went to all pods untried.
-    """
+    """Build the command for a step of the canary of `record`, and its audit event."""
     if isinstance(step, Rollback):
         undo = commands.Undo(name=record.name, if_version=record.version, why=one_line(step.why), **origin)
         return undo, AuditEvent("canary.undo", {"reason": undo.why})
@@ -35,18 +31,17 @@ def audited_command(
         last = step.last
         wave_pods = step.wave_pods
         step = step.admission
-    has_evidence = level >= Level.EVIDENCE
     admit = commands.Admit(
         name=record.name,
         index=record.index,
         wave=step.wave,
         pod=step.pod,
         bound=step.bound,
-        untried=step.untried and level >= Level.MARKS,
+        untried=step.untried,
         account=step.account,
         restart_stage=step.restart_stage,
-        tried=step.tried and has_evidence,
-        skipped=step.skipped if has_evidence else None,
+        tried=step.tried,
+        skipped=step.skipped,
         first_pods=first_pods,
         last=last,
         pods=wave_pods,

@@ -6,7 +6,7 @@ The result is only shown. It decides nothing, and leaves out the secret's applie
 import asyncio
 import functools
 import math
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
@@ -19,7 +19,6 @@ from raftsafe.model.kube.documents import Document
 from raftsafe.model.kube.timestamps import milliseconds
 from raftsafe.model.kube.workload import RESTARTABLE_KINDS, template_of
 from raftsafe.model.kube.workloads import waits_for_unready_pods, wants_pods
-from raftsafe.model.levels import Level
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.canaries.bystanders import is_bystander
 from raftsafe.node.canaries.cut_off import must_connect
@@ -33,7 +32,7 @@ from raftsafe.node.canaries.unhealthy import failing_workloads
 from raftsafe.node.canaries.updates import is_unready
 from raftsafe.node.canaries.workloads import MAX_WORKLOADS, compare, read_documents
 from raftsafe.node.delivery import policy
-from raftsafe.node.kube.census import Census, Pod, list_objects, probes_of, reading_of, scopes
+from raftsafe.node.kube.census import Census, Pod, list_objects, scopes
 from raftsafe.node.kube.kube_api import ApiUnavailable, KubeApi
 from raftsafe.node.store.records import Record
 
@@ -55,17 +54,12 @@ class _Workload(NamedTuple):
 
 
 class ConsumerFinder:
-    """Finds the consumers of a secret. `namespace` is the store's own, or "" outside Kubernetes. `level` returns
-    its storage level.
-    """
+    """Finds the consumers of a secret. `namespace` is the store's own, or "" outside Kubernetes."""
 
-    def __init__(
-        self, api: KubeApi, namespace: str, clock: Clock, level: Callable[[], int] = lambda: Level.FIRST_PODS
-    ) -> None:
+    def __init__(self, api: KubeApi, namespace: str, clock: Clock) -> None:
         self._api = api
         self._namespace = namespace
         self._clock = clock
-        self._level = level
         self._census = Census(api, namespace, clock, keeps_lists=False)
         """Not shared with canaries and rotations, so that requests cannot delay them."""
         self._replicas = ReplicaReader(
@@ -137,8 +131,6 @@ class ConsumerFinder:
     def _why_not_held(self, pod: Pod, replicas: Replicas | None, failing: Set[str]) -> str:
         if not has_hold(pod):
             return ""
-        if self._level() < Level.AUTHORS:
-            return NotHeld.LEVEL
         if pod.group in failing:
             return NotHeld.UNHEALTHY
         if replicas is None or replicas.keeps_old_pod:
@@ -147,7 +139,7 @@ class ConsumerFinder:
 
     def _probe_seconds(self, pod: Pod) -> int:
         """Return how long a canary that began now would have to observe the pod, or the one that replaces it."""
-        probes = probes_of(pod)
+        probes = pod.probes
         if not probes.after_change:
             return 0
         is_new = pod.restarts or not probes.started_ms
@@ -182,7 +174,7 @@ class ConsumerFinder:
         by_workload = Listing(restarted).by_workload()
         workloads = []
         for name, owned in by_workload.items():
-            may_hold = self._level() >= Level.AUTHORS and not all(is_bystander(secret, pod) for pod in owned)
+            may_hold = not all(is_bystander(secret, pod) for pod in owned)
             view = WorkloadView(owned, found.get(name), states={}, connected=set(), kept=set(), may_hold=may_hold)
             workloads.append(facts_of(name, view))
         reasons = {name: each.reason for name, each in decide_roles(secret, workloads).items()}
@@ -190,8 +182,6 @@ class ConsumerFinder:
             if workload.name not in found:
                 is_crowded = len(workloads) > MAX_WORKLOADS
                 reasons[workload.name] = NoFirstPod.TOO_MANY_WORKLOADS if is_crowded else NoFirstPod.UNREADABLE
-            elif self._level() < Level.FIRST_PODS and not workload.obstacle:
-                reasons[workload.name] = NoFirstPod.LEVEL
         return reasons
 
     async def _list_podless(self, record: Record, with_pods: Set[str]) -> list[_Workload]:
@@ -240,7 +230,7 @@ def _describe(
 ) -> Consumer:
     is_init = pods.mode_for(pod.sidecars, record.name) == "init"
     is_settled = record.trying is None and not record.awaits_applier
-    reading = reading_of(pod, record.name)
+    reading = pod.reads.of(record.name)
     return Consumer(
         namespace=pod.namespace,
         pod=pod.name,

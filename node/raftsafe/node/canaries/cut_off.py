@@ -112,11 +112,3 @@ class CutOffPods:
             return None if self._now < self._restart_excused_until and not self._has_list_error else step
         is_end = isinstance(step, Admission) and step.wave == Wave.OVER
         return None if is_end and (self._pods or self._awaits_list) else step
-
-    def hold[Step](self, step: Step) -> Step | None:
-        """The released name of `unless_delayed`."""
-        return self.unless_delayed(step)
-
-    def holds_waves(self, record: Record, reports: Sequence[CanaryReport]) -> bool:
-        """The released name of `delays_waves`."""
-        return self.delays_waves(record, reports)

@@ -10,12 +10,11 @@ from typing import Any, Final
 from raftsafe.model.api.answers import CanaryWorkload, Pause, Standing
 from raftsafe.model.errors import Retry
 from raftsafe.model.field_changes import FieldChanges
-from raftsafe.model.levels import Level
+from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.base.ticks import next_tick
 from raftsafe.node.canaries import hold_facts
-from raftsafe.node.canaries.commands import audited_command as audited_command  # noqa: PLC0414  # it is released here
-from raftsafe.node.canaries.commands import log_step
+from raftsafe.node.canaries.commands import audited_command, log_step
 from raftsafe.node.canaries.cut_off import connected_pods, digests_of
 from raftsafe.node.canaries.health import Listing
 from raftsafe.node.canaries.observer import MAX_VACANCY_PAUSE_SECONDS, PodObserver
@@ -220,8 +219,7 @@ class CanaryDriver:
                 paused.append(record)
             else:
                 oldest_first.append(record)
-        # A node of 0.2.0 reports on the oldest only, and a canary without its report would be undone.
-        reserved = _reserved_canaries(oldest_first) if self._store.level >= Level.MARKS else []
+        reserved = _reserved_canaries(oldest_first)
         return oldest_first[:MAX_ACTIVE_CANARIES] + reserved + _observed_pauses(paused)
 
     def _is_early(self, record: Record) -> bool:
@@ -263,7 +261,9 @@ class CanaryDriver:
 
     async def _lead(self, active: list[Record]) -> None:
         """On a leader with a quorum, take the next step of each active canary. Any other node drops its state."""
-        if not active or not self._raft.leading or not self._raft.has_quorum:
+        # While no step can be committed, no timeout may run either: it would undo the canary after the level has risen.
+        can_commit = self._raft.leading and self._raft.has_quorum and self._store.level >= LOWEST_WRITABLE
+        if not active or not can_commit:
             self._track_only([])
             self._away_since = {}
             return
@@ -311,16 +311,12 @@ class CanaryDriver:
         pods = _NO_PODS if self._observer is None else self._observer.latest(record, trial.candidates)
         if len(pods.pods) > RECEIPTS_PER_TURN:
             await asyncio.sleep(DECISION_PAUSE_SECONDS)
-        has_first_pods = self._store.level >= Level.FIRST_PODS
-        replicas = self._observer.replicas(record) if self._observer and has_first_pods else None
+        replicas = self._observer.replicas(record) if self._observer else None
         seen = Seen(
             record=record,
             by_node=reports,
             listing=pods,
             now=self._clock.now(),
-            may_restart=self._store.level >= Level.APPLICATIONS,
-            may_restart_together=self._store.level >= Level.EVIDENCE,
-            may_widen_pause=self._store.level >= Level.AUTHORS,
             replicas=replicas,
             connected=connected,
             changes=self._changes.get(record.name),
@@ -332,9 +328,7 @@ class CanaryDriver:
             return trial.explain(record, step, pods, self._secrets_of)
         return step
 
-    def _holds_of(self, record: Record) -> hold_facts.Holds | None:
-        if self._store.level < Level.AUTHORS:
-            return None
+    def _holds_of(self, record: Record) -> hold_facts.Holds:
         return hold_facts.merged(by_secret.get(record.name) for by_secret in self._announced("canary_holds").values())
 
     def _secrets_of(self, pod: Pod) -> list[Record]:
@@ -359,7 +353,7 @@ class CanaryDriver:
             return
         origin = commands.node_origin(self._clock, self._name)
         has_hold = self._trials[record.name].has_hold
-        command, event = audited_command(step, record, origin, self._store.level, has_hold)
+        command, event = audited_command(step, record, origin, has_hold)
         if isinstance(command, commands.Undo) and self._build_undo is not None:
             command = self._build_undo(origin, record, command.why)
         # This comes first, because another node may show the end of the canary before the commit returns.

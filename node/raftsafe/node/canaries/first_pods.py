@@ -54,7 +54,7 @@ class WorkloadView:
     """The UIDs of the pods that a restart would not replace."""
     readers: Readers | None = None
     may_hold: bool = False
-    """Whether the storage level allows holds, and the workload is no bystander, whose check others cannot rely on."""
+    """Whether the workload is no bystander, whose check others cannot rely on."""
     reserved: Set[str] = frozenset()
     """The UIDs of other canaries' first pods that a restart must not replace."""
     is_promised: bool = False

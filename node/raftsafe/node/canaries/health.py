@@ -19,7 +19,7 @@ from raftsafe.model.api.evidence import MAX_OBSERVATION_SECONDS, PodFacts
 from raftsafe.model.kube.pods import mode_for
 from raftsafe.node.canaries.progress import MIN_WAVE_SECONDS, PROGRESS_TIMEOUT_SECONDS, Evidence
 from raftsafe.node.canaries.recipients import Recipient
-from raftsafe.node.kube.census import Pod, probes_of
+from raftsafe.node.kube.census import Pod
 from raftsafe.node.kube.health import Health
 from raftsafe.node.store.canary import admission_index
 from raftsafe.node.store.records import Record
@@ -301,7 +301,7 @@ class PodHealth:
 
     def unprobed_workloads(self) -> set[str]:
         """Return the workloads with Ready recipients in which no pod was listed after its probes could have acted."""
-        return {pod.group for pod, _ in self._ready_recipients() if probes_of(pod).after_change} - self._probed
+        return {pod.group for pod, _ in self._ready_recipients() if pod.probes.after_change} - self._probed
 
     def _ready_recipients(self) -> Iterator[tuple[Pod, _RecipientTimes]]:
         for pod in self._listing.pods:
@@ -450,7 +450,7 @@ class PodHealth:
         The initial delays of a new pod are counted by its kubelet's clock alone, from when it became Ready.
         """
         since_ms = self._listing.wall_ms + round((since - self._listing.began) * 1000)
-        seconds = probes_of(pod).seconds_from(status.ready_changed_ms if is_new else since_ms)
+        seconds = pod.probes.seconds_from(status.ready_changed_ms if is_new else since_ms)
         return seconds and seconds + STATUS_DELAY_SECONDS
 
     def _ready_at(self, status: Health, times: _RecipientTimes, seen_ready_at: float) -> float:
@@ -475,17 +475,3 @@ class PodHealth:
             return max(PROGRESS_TIMEOUT_SECONDS, status.allowed_startup_seconds)
         expected = min(PROGRESS_TIMEOUT_SECONDS, max(MIN_STARTUP_SECONDS, STARTUP_FACTOR * usual))
         return max(expected, status.allowed_startup_seconds)
-
-    @property
-    def holders(self) -> set[str]:
-        """The released name of `recipients`."""
-        return self.recipients
-
-    @property
-    def startup_holders(self) -> set[str]:
-        """The released name of `startup_recipients`."""
-        return self.startup_recipients
-
-
-# Released names, which raftsafe itself no longer uses.
-HolderState = RecipientState

@@ -42,7 +42,7 @@ def merged(announced: Iterable[object]) -> Holds:
     """Combine the announcements of all nodes."""
     parts = []
     for each in announced:
-        with contextlib.suppress(msgspec.ValidationError):  # a node before 0.10.0 announces none
+        with contextlib.suppress(msgspec.ValidationError):  # a node has not announced any yet
             parts.append(msgspec.convert(each, Holds))
     answers = {pod: answer for part in parts for pod, answer in part.answers.items()}
     checks = {pod: check for part in parts for pod, check in part.checks.items()}

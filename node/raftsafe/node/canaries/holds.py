@@ -66,7 +66,7 @@ class HoldStage:
     def awaits_held_pod(self, seen: Seen, excused: Set[str]) -> bool:
         """Return whether no further pod may get the version, because a workload that holds has yet to verify it."""
         canary = seen.canary
-        if seen.holds is None or not needs_restart(seen.record):
+        if not needs_restart(seen.record):
             return False
         if canary.has_begun_restarts or self._startup.has_verified(canary):
             return False
@@ -113,7 +113,7 @@ def must_guard_waves(seen: Seen, step: object) -> bool:
         has_wave |= bool(step.pod) or step.wave > Wave.ONE_POD
     if isinstance(step, WorkloadStep):
         has_wave |= bool(step.wave_pods)
-    if seen.holds is None or not has_wave:
+    if not has_wave:
         return False
     if seen.listing.is_pending or seen.listing.error:
         return seen.holds.can_hold
@@ -122,7 +122,7 @@ def must_guard_waves(seen: Seen, step: object) -> bool:
 
 def with_hold(undo: Undo, seen: Seen) -> Undo:
     """Add to the reason for an undo that its pod was held, and what `verify` answered."""
-    answer = seen.holds.answers.get(undo.pod) if seen.holds else None
+    answer = seen.holds.answers.get(undo.pod)
     if answer is None:
         return undo
     why = f"{undo.why}; the pod was held, and never became Ready"

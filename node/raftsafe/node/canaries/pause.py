@@ -1,7 +1,7 @@
 """Keeps the first wave of a paused canary at one pod of each workload, and finds the pods that a user can check. Pure.
 
 The wave has the pods that reload the secret. Once its first has passed, one of each other workload follows.
-Below the storage level AUTHORS, none follows. A workload that reads the secret at startup has a first pod instead
+A workload that reads the secret at startup has a first pod instead
 (vacancies.py). A pod that terminates gets a successor. Only the failure of a pod undoes the version.
 
 A workload that cannot spare a pod keeps the previous value during a pause. It gets a first pod by a restart only if no
@@ -124,7 +124,7 @@ class PausedWave:
     def _newcomers(self) -> list[str]:
         """One pod of each workload that reloads the secret, and has no pod with the version."""
         seen = self._seen
-        if not seen.may_widen_pause or seen.listing.error:
+        if seen.listing.error:
             return []
         taken = {_place_of(pod) for pod in self._listed_members}
         taken.update(first.workload for first in seen.canary.first_pods if first.keeps_place)

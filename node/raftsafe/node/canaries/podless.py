@@ -34,7 +34,7 @@ class PodlessWorkloads:
     async def find(self, record: Record, pods: Sequence[Pod]) -> dict[str, str]:
         """Return the service account of each workload that has none of these pods, and is not known to be gone."""
         if self._has_missed_restarts:
-            with contextlib.suppress(ApiUnavailable):  # the ClusterRole of 0.4.0 does not allow the list
+            with contextlib.suppress(ApiUnavailable):  # the ClusterRole may not allow the list
                 await self._list_restarted(record)
                 self._has_missed_restarts = False
         self._accounts |= {pod.group: pod.account for pod in pods if pod.restarts and pod.kind in RESTARTABLE_KINDS}

@@ -8,7 +8,7 @@ only after the canary.
 from raftsafe.model.field_changes import UNREAD, FieldChanges, Reading, unread_field
 from raftsafe.node.canaries.health import Listing
 from raftsafe.node.canaries.updates import is_pending
-from raftsafe.node.kube.census import Pod, reading_of
+from raftsafe.node.kube.census import Pod
 from raftsafe.node.store.records import Record
 
 
@@ -24,17 +24,15 @@ class Readers:
 
     def includes(self, pod: Pod | None) -> bool:
         """Return whether a pod reads what the version changes. None is a pod that the API server has not listed."""
-        return self._changes.are_tried_by(Reading() if pod is None else reading_of(pod, self._secret))
+        return self._changes.are_tried_by(Reading() if pod is None else pod.reads.of(self._secret))
 
     def gets_change(self, pod: Pod) -> bool:
         """Return whether a pod gets what the version changes, so that a user's check of it can show something."""
-        return self._changes.reach(reading_of(pod, self._secret))
+        return self._changes.reach(pod.reads.of(self._secret))
 
     def waits_for_field(self, pod: Pod) -> bool:
         """Return whether the pod cannot start until it gets the version, because it names a field that is new."""
-        return (
-            pod.restarts and is_pending(pod) and not self._by_user.added.isdisjoint(reading_of(pod, self._secret).named)
-        )
+        return pod.restarts and is_pending(pod) and not self._by_user.added.isdisjoint(pod.reads.of(self._secret).named)
 
     def may_lack_field(self, pod: Pod) -> bool:
         """Return whether a pod without the version may be unready for want of a field that the version adds.
@@ -44,11 +42,11 @@ class Readers:
         if pod.status is None or pod.status.ready or pod.status.is_disrupted or not self._by_user.added:
             return False
         is_recent = pod.created_ms + 1000 > self._written_ms  # Kubernetes' timestamps have whole seconds
-        return self.waits_for_field(pod) or (is_recent and reading_of(pod, self._secret).gets_all)
+        return self.waits_for_field(pod) or (is_recent and pod.reads.of(self._secret).gets_all)
 
     def unread(self, listing: Listing) -> dict[str, str]:
         """Return the entries of `Record.skipped` for the written fields that no pod reads."""
-        readings = {reading_of(pod, self._secret) for pod in listing.pods}
+        readings = {pod.reads.of(self._secret) for pod in listing.pods}
         if listing.error or not readings:
             readings.add(Reading())
         return {unread_field(self._secret, field): UNREAD for field in self._by_user.unread(readings)}

@@ -37,18 +37,13 @@ class Recipient(NamedTuple):
 class TrialPods(NamedTuple):
     """What `find_trial_pods` finds on one store node."""
 
-    holders: tuple[Recipient, ...] = ()
+    recipients: tuple[Recipient, ...] = ()
     candidates: tuple[str, ...] = ()
     """namespace/serviceaccount of connected pods whose replacements could try the version at startup."""
     restartable: tuple[str, ...] | None = None
     """The UIDs of those pods; None if there are more than MAX_RECIPIENTS."""
     failing: tuple[str, ...] = ()
     """The UIDs of connected pods that report a problem without having the version."""
-
-    @property
-    def recipients(self) -> tuple[Recipient, ...]:
-        """The pods that have the version on trial. The field keeps its released name."""
-        return self.holders
 
 
 def find_trial_pods(record: Record, receipts: Iterable[Receipt], wall_ms: int) -> TrialPods:
@@ -154,11 +149,3 @@ def _is_candidate(record: Record, receipt: Receipt) -> bool:
 
 def _uses(record: Record, receipt: Receipt) -> bool:
     return policy.uses_secret(record.name, receipt.want, receipt.volume.named if receipt.volume else ())
-
-
-# Released names, which raftsafe itself no longer uses.
-MAX_HOLDERS: Final = MAX_RECIPIENTS
-Holder = Recipient
-Holdings = TrialPods
-holdings = find_trial_pods
-merge_holdings = merge_trial_pods

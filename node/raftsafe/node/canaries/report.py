@@ -3,7 +3,7 @@
 A sidecar says goodbye when its pod is shut down, as in a rolling update or a drain. Its last receipt then shows how the
 application was doing with the new version. Pods are ordered by `pod_number`.
 
-A report is announced as nested arrays. Nodes of older releases read them, so fields may only be appended.
+A report is announced as nested arrays. Two releases exchange them in an upgrade, so fields may only be appended.
 
 In a Standing, `well` is the application's health (None if unknown), and `counts` says whether a rollout waits for the
 pod.
@@ -18,7 +18,6 @@ from typing import Any, Final, NamedTuple
 
 from raftsafe.model.api.answers import Standing
 from raftsafe.model.api.evidence import Gap, proof_of, reported_facts
-from raftsafe.model.renamed import accept_keywords
 from raftsafe.node.canaries.recipients import Recipient, TrialPods
 from raftsafe.node.delivery import policy
 from raftsafe.node.delivery.receipts import Receipt
@@ -110,11 +109,6 @@ class EligiblePod(NamedTuple):
         return self.rank == PROBLEM_RANK
 
 
-accept_keywords(
-    EligiblePod, {"has_problem"}, lambda has_problem, number, pod: (PROBLEM_RANK if has_problem else 0, number, pod)
-)
-
-
 class CanaryReport(NamedTuple):
     """What one store node knows about its pods in one canary."""
 
@@ -132,21 +126,20 @@ class CanaryReport(NamedTuple):
     failure_message: str
     """Names an unhealthy pod and the reason; "" if there is none."""
     next_pod: EligiblePod | None
-    """The best pod to admit by name. Reports of release 0.2.0 end with this field."""
+    """The best pod to admit by name."""
     pinned: tuple[int, ...] = ()
     """The lowest numbers of the pods that read the secret only at startup. The leader must not choose them, although
     another sidecar of the same pod may be reported by another node."""
     departures: tuple[Departure, ...] = ()
-    """The latest pods that have dropped out. Reports of release 0.3.0 end with this field."""
-    holders: tuple[Recipient, ...] = ()
+    """The latest pods that have dropped out."""
+    recipients: tuple[Recipient, ...] = ()
     """The pods whose files have the version."""
     candidates: tuple[str, ...] = ()
     """The service accounts whose new pods could try the version at startup."""
     spare_pods: tuple[EligiblePod, ...] = ()
     """The pods that follow `next_pod`, in case that one is not Ready."""
     failures: tuple[Failure, ...] = ()
-    """The pods that `failure_message` is chosen from. Those whose application cannot be reached come last.
-    Reports of release 0.4.0 end with this field."""
+    """The pods that `failure_message` is chosen from. Those whose application cannot be reached come last."""
     proving: tuple[str, ...] = ()
     """Admitted pods that have tried the version, and are healthy according to their sidecars."""
     waiting_pods: tuple[str, ...] = ()
@@ -155,11 +148,6 @@ class CanaryReport(NamedTuple):
     """The UIDs of the pods behind `candidates`; None if they are unknown or too many."""
     failing: tuple[str, ...] = ()
     """The UIDs of pods that report a problem without having the version."""
-
-    @property
-    def recipients(self) -> tuple[Recipient, ...]:
-        """The pods that have the version on trial. The field keeps its released name."""
-        return self.holders
 
 
 def departures(record: Record, receipts: Iterable[Receipt]) -> Iterator[Departure]:
@@ -232,7 +220,7 @@ def build_report(
         next_pod=eligible[0] if eligible else None,
         pinned=tuple(sorted(pinned)[:MAX_REPORTED_PODS]),
         departures=_latest_departures(dropped_out),
-        holders=held.recipients,
+        recipients=held.recipients,
         candidates=held.candidates,
         spare_pods=tuple(eligible[1:MAX_REPORTED_PODS]),
         failures=tuple(failures[:MAX_REPORTED_PODS]),
@@ -316,20 +304,20 @@ def _rank(standing: Standing) -> int:
 
 
 def encode_report(report: CanaryReport) -> tuple[Any, ...]:
-    """Return the report as it is announced. Older releases expect `oldest_waiting` as one text."""
+    """Return the report as it is announced. `oldest_waiting` travels as one text."""
     fields = report._asdict()
     fields["oldest_waiting"] = report.oldest_waiting.description if report.oldest_waiting else ""
     return tuple(fields.values())
 
 
 _REQUIRED_TYPES: Final[tuple[Any, ...]] = (int, int, (list, tuple), int, int, str, str, (list, tuple, type(None)))
-"""The types of the fields that every release sends."""
+"""The types of the fields that a report cannot lack."""
 
 
 def parse_report(announced: object) -> CanaryReport | None:
-    """Return the report that a node of any release has announced, or None if it has announced none.
+    """Return the report that a node has announced, or None if it has announced none.
 
-    Fields that an older release lacks are empty, and those that a later release adds are ignored."""
+    Missing fields are empty, and those that a later release adds are ignored."""
     if not isinstance(announced, (list, tuple)) or len(announced) < len(_REQUIRED_TYPES):
         return None
     if not all(isinstance(value, kind) for value, kind in zip(announced, _REQUIRED_TYPES, strict=False)):
@@ -342,7 +330,7 @@ def parse_report(announced: object) -> CanaryReport | None:
             next_pod=EligiblePod(*fields["next_pod"]) if fields["next_pod"] else None,
             pinned=tuple(fields["pinned"]),
             departures=tuple(map(_parse_departure, fields["departures"])),
-            holders=tuple(Recipient(*row[: len(Recipient._fields)]) for row in fields["holders"]),
+            recipients=tuple(Recipient(*row[: len(Recipient._fields)]) for row in fields["recipients"]),
             candidates=tuple(fields["candidates"]),
             spare_pods=tuple(EligiblePod(*row) for row in fields["spare_pods"]),
             failures=tuple(Failure(*row[: len(Failure._fields)]) for row in fields["failures"]),
@@ -356,7 +344,7 @@ def parse_report(announced: object) -> CanaryReport | None:
 
 
 def _parse_waiting_pod(description: str) -> WaitingPod | None:
-    """Invert `WaitingPod.description`, which is the form that nodes of every release send."""
+    """Invert `WaitingPod.description`, which is the announced form."""
     pod, _, reason = description.partition(" (")
     return WaitingPod(pod, reason.removesuffix(")")) if description else None
 

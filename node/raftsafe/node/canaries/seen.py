@@ -25,20 +25,14 @@ class Seen:
     """The pods that use the secret, according to the API server."""
     now: float
     """In monotonic seconds."""
-    may_restart: bool
-    """Whether the storage level allows the startup stage."""
-    may_restart_together: bool = False
-    """Whether the storage level allows admitting all service accounts at once."""
-    may_widen_pause: bool = False
-    """Whether the storage level allows several pods in the first wave of a paused canary."""
     replicas: Mapping[str, Replicas] | None = None
-    """By workload. None unless the storage level allows first pods."""
+    """By workload. None without an API server."""
     connected: Set[bytes] | None = None
     """The digests of the connected pods, if they are known."""
     changes: FieldChanges | None = None
     """The fields that the version changes. If they are not known, every pod counts as reading one."""
-    holds: Holds | None = None
-    """None unless the storage level allows holding pods."""
+    holds: Holds
+    """What the nodes report about held pods."""
     active: Sequence[Record] = ()
     """All secrets whose canaries run."""
 

@@ -14,9 +14,6 @@ A StatefulSet replaces no pod while one is not Ready. The canary names that pod,
 A paused canary takes only step 1. If no other pod can try the version, it restarts one workload to get a first pod,
 and that workload's other new pods get the previous version.
 
-Below the storage level FIRST_PODS, the stage begins with step 2. Below EVIDENCE, service accounts can only be admitted
-one after the other, up to MAX_ACCOUNTS.
-
 In a rotation with overlap, this stage runs only for a step that changes the current value, and not for one that changes
 only `.next` or `.previous`. A workload is skipped if it is paused, scaled to zero, `OnDelete`, already unhealthy, or
 gets no running pod. safe-control restarts it after the canary.
@@ -24,11 +21,10 @@ gets no running pod. safe-control restarts it after the canary.
 
 from collections.abc import Collection, Mapping, Set
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Final
 
 from raftsafe.model.api.evidence import PodFacts, proof_of
 from raftsafe.model.api.roles import CHECK_FAILS, Check, combined
-from raftsafe.node.canaries import updates
 from raftsafe.node.canaries.first_pods import WorkloadView
 from raftsafe.node.canaries.health import Listing, PodHealth, RecipientState
 from raftsafe.node.canaries.progress import PROGRESS_TIMEOUT_SECONDS, Admission, Rollback
@@ -159,16 +155,22 @@ class StartupStage:
         health: PodHealth,
         listing: Listing,
         readers: Readers | None = None,
-        may_hold: bool = False,
         reserved: Set[str] = frozenset(),
     ) -> None:
-        """Take in what first pods need. Call it after `follow`, if the storage level has them."""
+        """Take in what first pods need. Call it after `follow`."""
         self._vacancies.staying = {pod.uid for pod in listing.pods if not is_leaving(pod)}
         states = _startup_states(health)
         connected = {uid for report in reports for uid in report.restartable or ()}
         self._vacancies.views = {
             name: WorkloadView(
-                update.pods, replicas.get(name), states, connected, listing.kept, readers, may_hold, reserved
+                update.pods,
+                replicas.get(name),
+                states,
+                connected,
+                listing.kept,
+                readers,
+                may_hold=True,
+                reserved=reserved,
             )
             for name, update in self.updates.items()
         }
@@ -306,12 +308,11 @@ class StartupStage:
         }
 
     def next_step(
-        self, canary: Canary, excused: Set[str], error: str, now: float, *, tried: bool, together: bool
+        self, canary: Canary, excused: Set[str], error: str, now: float, *, tried: bool
     ) -> Admission | WorkloadStep | Rollback | None:
         """Return the next step once the waves are done, or None to wait.
 
-        `error` is why the API server does not list the pods, if so. `tried` is whether any pod has tried the version,
-        and `together` whether the storage level allows admitting all service accounts.
+        `error` is why the API server does not list the pods, if so. `tried` is whether any pod has tried the version.
         """
         self._began = now if self._began is None else self._began
         unfinished = self.unfinished(excused)
@@ -341,7 +342,7 @@ class StartupStage:
         if not unfinished:
             may_recover = now - self._began < RECOVERY_SECONDS and not excused.isdisjoint(self.updates)
             return None if may_recover else self._finish(canary, tried, is_overdue)
-        return self._restart(canary, unfinished, admitted, is_overdue=is_overdue, tried=tried, together=together)
+        return self._restart(canary, unfinished, admitted, is_overdue=is_overdue, tried=tried)
 
     def _restart(
         self,
@@ -351,13 +352,12 @@ class StartupStage:
         *,
         is_overdue: bool,
         tried: bool,
-        together: bool,
     ) -> Admission | WorkloadStep | Rollback | None:
         """Decide which of the `unfinished` workloads may restart, besides those that are `admitted` already."""
-        may_admit_all = together and canary.restart_stage != "all"
+        may_admit_all = canary.restart_stage != "all"
         if may_admit_all and (self.has_passed or has_passed_first_pod(canary)):
             return self._admit_all(canary, unfinished)
-        admit_next = self._admit_next(canary, unfinished, together)
+        admit_next = self._admit_next(canary, unfinished)
         if not admitted and (admit_next or may_admit_all):
             return admit_next or self._admit_all(canary, unfinished)
         if not admitted:
@@ -366,17 +366,17 @@ class StartupStage:
             return admit_next or _not_restarted(canary, min(admitted))
         return None
 
-    def _admit_next(self, canary: Canary, unfinished: Mapping[str, Update], together: bool) -> Admission | None:
+    def _admit_next(self, canary: Canary, unfinished: Mapping[str, Update]) -> Admission | None:
         """Admit the service account of the best workload that is not admitted yet, if any, and if there is room."""
         waiting = [name for name, update in unfinished.items() if update.account not in dict(canary.accounts)]
         if not waiting or canary.restart_stage == "all" or len(canary.accounts) >= MAX_ACCOUNTS:
             return None
         account = unfinished[min(waiting, key=self._rank)].account
-        return Admission(canary.wave, account=account, restart_stage="first" if together else "")
+        return Admission(canary.wave, account=account, restart_stage="first")
 
     def _admit_all(self, canary: Canary, unfinished: Mapping[str, Update]) -> Admission | WorkloadStep:
         """Admit all service accounts. A server with one pod waits, or it would lock out clients with the old value."""
-        # The stage needs one service account by name, and safe-control before 0.7.0 acts only if there is one.
+        # The stage needs one service account by name.
         account = "" if canary.accounts else min(update.account for update in unfinished.values())
         admission = Admission(canary.wave, account=account, restart_stage="all")
         last = sorted(name for name in unfinished if self._stops_only_pod(name))[:MAX_FIRST_PODS]
@@ -415,29 +415,6 @@ class StartupStage:
             return Admission(Wave.OVER)
         return _not_restarted(canary) if is_overdue and Phase.PENDING not in phases else None
 
-    def decide(self, *args: Any, **kwargs: Any) -> Admission | WorkloadStep | Rollback | None:
-        """Accept both released signatures: that of `next_step` (0.5.0), and that of `_follow_and_decide` (0.4.0)."""
-        if "tried" in kwargs:
-            return self.next_step(*args, **kwargs)
-        return self._follow_and_decide(*args, **kwargs)
-
-    def _follow_and_decide(
-        self, canary: Canary, end: Admission, candidates: Collection[str], health: PodHealth, pods: Listing, now: float
-    ) -> Admission | WorkloadStep | Rollback | None:
-        """Return the next step for the service accounts `candidates`. Without this stage, it would be `end`."""
-        if not (canary.has_begun_restarts or candidates):
-            return end
-        if pods.is_pending:
-            return None
-        if not pods.error:
-            may_restart = dict(pods.may_restart)
-            restartable = (pod for pod in pods.pods if pod.restarts and pod.workload and may_restart.get(pod.namespace))
-            workloads = {pod.group: True for pod in restartable if pod.account in candidates}
-            self._follow(canary, (), workloads, health, pods, now)
-        tried = self.has_passed or not end.untried
-        step = self.next_step(canary, frozenset(), pods.error, now, tried=tried, together=False)
-        return end if step == Admission(Wave.OVER) and not self.has_passed else step
-
 
 def _startup_states(health: PodHealth) -> dict[str, RecipientState]:
     """Return the states of the listed pods that started with the version, by UID."""
@@ -461,7 +438,3 @@ def _not_restarted(canary: Canary, workload: str = "") -> Rollback:
         f"{subject} was restarted with the version within {PROGRESS_TIMEOUT_SECONDS / 60:g} minutes; check that "
         "safe-control is running, and the Events of the pods"
     )
-
-
-# Released names, which raftsafe itself no longer uses.
-STALLED_SECONDS: Final = updates.STALLED_SECONDS

@@ -10,7 +10,7 @@ for it nor waits for it. A running pod without a connection delays the canary (c
 not name the secret cannot (bystanders.py).
 """
 
-from collections.abc import Callable, Iterable, Mapping, Set
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final
 
@@ -27,8 +27,6 @@ from raftsafe.node.canaries.holds import HoldStage, must_guard_waves, with_hold
 from raftsafe.node.canaries.pause import PausedWave, PauseStatus
 from raftsafe.node.canaries.progress import Admission, CanaryProgress, Rollback
 from raftsafe.node.canaries.readers import Readers
-from raftsafe.node.canaries.replicas import Replicas
-from raftsafe.node.canaries.report import CanaryReport
 from raftsafe.node.canaries.seen import Seen
 from raftsafe.node.canaries.stage import Stage
 from raftsafe.node.canaries.startup import StartupStage, WorkloadStep, needs_restart, restartable_workloads
@@ -92,34 +90,6 @@ class Trial:
         self.candidates = set()
         self.has_hold = False
 
-    def decide(
-        self,
-        record: Record,
-        by_node: Mapping[str, CanaryReport | None],
-        pods: Listing,
-        now: float,
-        *,
-        restarts: bool,
-        together: bool = False,
-        replicas: Mapping[str, Replicas] | None = None,
-        connected: Set[bytes] | None = None,
-        changes: FieldChanges | None = None,
-    ) -> Step | None:
-        """Call `next_step` with the released arguments and result. Seen describes the arguments."""
-        seen = Seen(
-            record=record,
-            by_node=by_node,
-            listing=pods,
-            now=now,
-            may_restart=restarts,
-            may_restart_together=together,
-            replicas=replicas,
-            connected=connected,
-            changes=changes,
-        )
-        step = self.next_step(seen)
-        return Rollback(step.why) if isinstance(step, Undo) else step
-
     def next_step(self, seen: Seen) -> Admission | WorkloadStep | Undo | None:
         """Return the next step of the canary, or None to wait. A failure comes first, in every stage."""
         self._take_in(seen)
@@ -161,10 +131,10 @@ class Trial:
         connected = seen.connected if seen.all_reported else None
         self._cut_off.update(record.name, seen.listing, connected, seen.now)
         self._judge_pods(seen)
-        if seen.all_reported and seen.may_restart and needs_restart(record):
+        if seen.all_reported and needs_restart(record):
             self._follow_restarts(seen)
         self._follow_bystanders(seen)
-        if seen.all_reported and seen.holds is not None and self._startup.updates:
+        if seen.all_reported and self._startup.updates:
             self._startup.follow_checks(seen.holds.checks)
             self._useless_checks = self._startup.with_useless_check(
                 canary, self._unhealthy.workloads, self._useless_checks
@@ -207,7 +177,7 @@ class Trial:
         self._take_proof(seen)
         if stage is Stage.WAVES:
             return self._with_findings(seen.record, seen.listing, wave_step)
-        startup_step = self._decide_startup(seen.record, seen.listing, seen.now, seen.may_restart_together)
+        startup_step = self._decide_startup(seen.record, seen.listing, seen.now)
         return self._with_findings(seen.record, seen.listing, self._cut_off.unless_delayed(startup_step))
 
     def _advance_first_pods(self, seen: Seen) -> WorkloadStep | Rollback | None:
@@ -319,12 +289,6 @@ class Trial:
                 return Rollback("; ".join([undo.why, *clauses]))
         return Rollback(undo.why)
 
-    def with_suspects(
-        self, record: Record, undo: Rollback, pods: Listing, secrets_of: Callable[[Pod], Iterable[Record]]
-    ) -> Rollback:
-        """Call `explain` with the released form of an undo, which `decide` returns."""
-        return self.explain(record, Undo.from_released_text(undo.why), pods, secrets_of)
-
     def waiting(self, record: Record) -> list[CanaryWorkload]:
         """Return the first few workloads that the canary waited for at the last decision."""
         canary = record.trying
@@ -400,7 +364,6 @@ class Trial:
                     self._health,
                     seen.listing,
                     self._readers,
-                    may_hold=seen.holds is not None,
                     reserved=seen.reserved.keys(),
                 )
 
@@ -415,7 +378,7 @@ class Trial:
     def _take_proof(self, seen: Seen) -> None:
         """Note whether a pod of the wave that has just passed was notified of the version, or passed `verify`.
 
-        A pod's spec stands in for a sidecar or a node before 0.5.0. A pod that is not Ready proves nothing.
+        A pod's spec stands in where its sidecar does not say what it proves. A pod that is not Ready proves nothing.
         """
         if not seen.has_pod_in_wave:
             return  # the wave has ended for lack of a pod
@@ -430,7 +393,7 @@ class Trial:
         listed = {pod.full_name: pod for pod in seen.listing.pods}
         self._tried |= any(self._readers.includes(listed.get(name)) for name in proving)
 
-    def _decide_startup(self, record: Record, pods: Listing, now: float, together: bool) -> Step | None:
+    def _decide_startup(self, record: Record, pods: Listing, now: float) -> Step | None:
         """Return the next step after the waves."""
         canary = record.trying
         assert canary is not None
@@ -439,9 +402,7 @@ class Trial:
         if pods.is_pending:
             return None
         needs_no_proof = self._tried or self._restarts_no_reader()
-        return self._startup.next_step(
-            canary, self._excused_workloads, pods.error, now, tried=needs_no_proof, together=together
-        )
+        return self._startup.next_step(canary, self._excused_workloads, pods.error, now, tried=needs_no_proof)
 
     def _restarts_no_reader(self) -> bool:
         """Return whether the startup stage has pods, but none whose replacement could prove the version."""

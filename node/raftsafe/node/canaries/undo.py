@@ -7,7 +7,7 @@ from raftsafe.node.canaries.report import CanaryReport
 
 @dataclass(frozen=True)
 class Undo:
-    """The decision to return all pods to the previous version. Its released form is progress.Rollback."""
+    """The decision to return all pods to the previous version."""
 
     why: str
     """The reason, for users. It must begin with the pod or workload that it names: the store keeps only this text,
@@ -21,13 +21,4 @@ class Undo:
         for failure in report.failures:
             if failure.message == report.failure_message:
                 return cls(failure.message, failure.pod)
-        return cls.from_released_text(report.failure_message)
-
-    @classmethod
-    def from_released_text(cls, why: str) -> Undo:
-        """Decode the two released forms that have no field for the pod, and begin with its name instead.
-
-        They are the report of a node before 0.4.0, and the Rollback that a program passes to `Trial.with_suspects`.
-        """
-        first_word = why.partition(" ")[0]
-        return cls(why, pod=first_word.rstrip(":,"))
+        return cls(report.failure_message)

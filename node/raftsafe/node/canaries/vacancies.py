@@ -40,7 +40,7 @@ class Vacancies:
         self._updates = updates
         self._rank = rank
         self.views: dict[str, WorkloadView] = {}
-        """The workloads that take part, as of the last list. Empty below the storage level FIRST_PODS."""
+        """The workloads that take part, as of the last list."""
         self.staying: Set[str] = frozenset()
         """The UIDs of the listed pods that are not terminating."""
         self.secret = ""

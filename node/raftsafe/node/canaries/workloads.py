@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftsafe.model.kube import kube_paths, weight
-from raftsafe.model.kube.documents import Document as Document  # noqa: PLC0414  # it is released under this name too
+from raftsafe.model.kube.documents import Document
 from raftsafe.model.kube.workload import RESTARTABLE_KINDS
 from raftsafe.model.kube.workloads import RESTARTED_AT, not_replaced, restart_mark, restarted_at, wants_pods
 from raftsafe.node.base.clock import Clock
@@ -52,11 +52,6 @@ class Workloads(NamedTuple):
     """The UIDs of the pods whose workload was restarted after their creation."""
     min_ready_seconds: dict[str, int]
     """By namespace/Kind/name."""
-
-
-async def kept_pods(api: KubeApi, pods: Iterable[Pod]) -> frozenset[str]:
-    """Return the UIDs of the pods that a restart of their workload is known not to replace."""
-    return frozenset(await why_kept(api, pods))
 
 
 async def why_kept(api: KubeApi, pods: Iterable[Pod]) -> dict[str, str]:
@@ -103,7 +98,7 @@ class WorkloadLists:
         with contextlib.suppress(ApiUnavailable):
             listed = await self._lists.items(selections)
             return {"/".join(key): document for key, document in listed if key in by_workload}
-        with contextlib.suppress(ApiUnavailable):  # the ClusterRole of 0.4.0 allows only `get`
+        with contextlib.suppress(ApiUnavailable):  # the ClusterRole may allow only `get`
             async with self._turns.listing(self._clock):
                 return await read_documents(self._api, pods)
         return {}
@@ -163,7 +158,7 @@ def compare(pods: Iterable[Pod], documents: Mapping[str, Document]) -> Workloads
 
 
 async def _read(api: KubeApi, namespace: str, kind: str, name: str) -> Document | None:
-    """Return a workload, or None if it is missing or unreadable, as with an older release's ClusterRole."""
+    """Return a workload, or None if it is missing or unreadable."""
     with contextlib.suppress(ApiUnavailable, msgspec.DecodeError):
         status, _, body = await api.request("GET", _path(namespace, kind, name), most=MAX_RESPONSE_BYTES)
         if status == 200:

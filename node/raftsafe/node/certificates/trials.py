@@ -1,7 +1,7 @@
 """Lets the leader compare the two versions of a canary: for a defective certificate, and for the changed fields.
 
-From level APPLICATIONS the write itself undoes a defective canary (node/store/defect_transitions.py). This covers
-canaries that began below that level, or through a node of an older release, and those whose validity window was moved.
+The write itself undoes a defective canary (node/store/defect_transitions.py). This covers
+canaries that were stored below level APPLICATIONS, and those whose validity window was moved.
 """
 
 import contextlib

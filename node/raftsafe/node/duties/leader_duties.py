@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from raftsafe.model.errors import Retry
-from raftsafe.model.levels import Level
+from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.model.quota import INSTALLED, RESOURCES, Limit, Resource
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.base.ticks import next_tick
@@ -22,8 +22,8 @@ CHECK_INTERVAL_SECONDS: Final = 1.0
 KEYLESS_INTERVAL_SECONDS: Final = 0.2
 """The shorter interval that applies until the store has a data key, because nobody can write before that."""
 MEMBER_WAIT_SECONDS: Final = 60.0
-"""How long a new store waits for a missing member before it starts at level 1, which it then keeps for hours. The first
-leader may not have reached everyone: cluster DNS caches for 30 s that a new pod's name did not exist.
+"""How long a new store waits for a missing member before it starts at LOWEST_WRITABLE, which it keeps for hours. The
+first leader may not have reached everyone: cluster DNS caches for 30 s that a new pod's name did not exist.
 """
 
 
@@ -77,15 +77,20 @@ class LeaderDuties:
         """Return the next command that the store needs, if any: a higher level, the quota, or a data key."""
         keyless = not self._store.keys  # so no value was ever written
         if (level := self._raft.next_level(unwritten=keyless)) is not None:
-            return commands.RaiseLevel(level=level, release=RELEASES[level], **self._origin())
+            return self._rise_to(level)
+        is_writable = self._store.level >= LOWEST_WRITABLE
         limits = tuple((INSTALLED, resource, self._quota.get(resource)) for resource in RESOURCES)
-        if self._store.level >= Level.QUOTAS and any(
-            self._store.quotas.get((scope, resource)) != limit for scope, resource, limit in limits
-        ):
+        if is_writable and any(self._store.quotas.get((scope, resource)) != limit for scope, resource, limit in limits):
             return commands.SetQuota(limits=limits, **self._origin())
-        if keyless and not self._is_waiting_for_members():
-            return commands.AddKey(generation=1, wrapped=self._new_data_key(1), **self._origin())
-        return None
+        if not keyless or self._is_waiting_for_members():
+            return None
+        # A missing member must not keep a new store from taking writes. If it is too old, its peers will refuse it.
+        if not is_writable and self._raft.lowest_level() >= LOWEST_WRITABLE:
+            return self._rise_to(LOWEST_WRITABLE)
+        return commands.AddKey(generation=1, wrapped=self._new_data_key(1), **self._origin())
+
+    def _rise_to(self, level: int) -> commands.RaiseLevel:
+        return commands.RaiseLevel(level=level, release=RELEASES[level], **self._origin())
 
     def _is_waiting_for_members(self) -> bool:
         """Return whether a new store should still wait for members that are not connected.

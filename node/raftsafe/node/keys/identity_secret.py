@@ -137,8 +137,3 @@ def configmap_data(identity: Rings) -> Data:
     """
     data = {"root-key": identity[ROOT].current.id, "ca.crt": identity[SERVER_CA].certificates.decode()}
     return data if identity.kms is None else {**data, "kms": "on"}
-
-
-# Released names, which raftsafe itself no longer uses.
-
-Document = MutableDocument

@@ -7,7 +7,7 @@ Members announce their progress to each other:
 - `files`: the revision whose root key wraps the keys of all its log and snapshot files.
 - `erased`: a log index up to which no replaced data key is left on its volume.
 
-Version 0.2.0 announces only `keys`. A *leftover* is a member that may still have a retired key in a file.
+A *leftover* is a member that may still have a retired key in a file.
 """
 
 import math
@@ -220,9 +220,6 @@ def data_key_leftovers(members: Announcements, connected: Collection[str], index
     for name, announced in sorted(members.items()):
         if name not in connected:
             leftovers.append(_disconnected(name))
-        elif "keys" in announced and "erased" not in announced:
-            why = f"{name} runs a version before 0.3.0, which keeps it in its log until the node is upgraded"
-            leftovers.append(Leftover(why, in_progress=False))
         elif not has_reached(announced.get("erased"), index):
             leftovers.append(Leftover(f"{name} has not erased it from its volume yet", in_progress=True))
     return leftovers

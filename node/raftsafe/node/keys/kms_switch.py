@@ -10,7 +10,6 @@ from typing import Final
 
 from raftsafe.model.api.answers_cluster import Kms
 from raftsafe.model.errors import DOCS, Rejected, Retry
-from raftsafe.model.levels import Level
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.crypto.key_metadata import KeyMetadata
 from raftsafe.node.crypto.rings import ROOT, SEALING, Rings
@@ -20,6 +19,7 @@ from raftsafe.node.keys.kms_monitor import KmsMonitor
 from raftsafe.node.keys.kms_plan import Objection
 from raftsafe.node.keys.node_keys import NodeKeys
 from raftsafe.node.raft.node import RaftNode
+from raftsafe.node.store.proposing import require_writable
 from raftsafe.node.store.store import Store
 
 POLL_INTERVAL_SECONDS: Final = 0.05
@@ -102,9 +102,7 @@ class KmsSwitch:
         if self._monitor is None:
             hint = "add one with `safe install --kms FILE`, and wait for the rollout"
             raise _refusal(f"{self._raft.status().name} has no KMS plugin", hint)
-        if self._store.level < Level.KMS:
-            hint = "`safe status` shows when the level rises, or what blocks it"
-            raise _refusal(f"it needs level {Level.KMS}, and the store is at level {self._store.level}", hint)
+        require_writable(self._store.level)
         if self._clock.now() >= self._test_deadline:  # A repeated request continues the test, since a KMS may be slow.
             await self._monitor.test_plugin(new_probe=True)
             self._test_deadline = self._clock.now() + PLUGIN_TEST_SECONDS

@@ -20,8 +20,8 @@ import logging
 from typing import Final
 
 from raftsafe.model.api.answers_cluster import KeyRing
-from raftsafe.model.errors import Rejected, Retry, level_too_low
-from raftsafe.model.levels import Level
+from raftsafe.model.errors import Rejected, Retry
+from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.node.audit.audit_log import NodeAudit
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.crypto.decryptor import Decryptor
@@ -37,6 +37,7 @@ from raftsafe.node.keys.resealer import Resealer
 from raftsafe.node.kube.kube_api import ApiUnavailable
 from raftsafe.node.raft.node import RaftNode
 from raftsafe.node.store import commands
+from raftsafe.node.store.proposing import require_writable
 from raftsafe.node.store.store import Store
 from raftsafe.node.writes.committer import Committer, Result
 
@@ -133,8 +134,6 @@ class KeyRotator:
 
         This announces the node's own progress, and wakes `run` if a member has newer keys or a KMS probe to test.
         """
-        if self._store.level < Level.KEY_ROTATION:
-            return
         self._announce(force=False)
         revisions = (announced.get("keys") for announced in self._raft.announcements().values())
         newest = max((revision for revision in revisions if type(revision) is int), default=0)
@@ -176,13 +175,11 @@ class KeyRotator:
         self._logged_problem = problem
         await self._extend_authorities()
         self._keys.save()
-        if self._store.level < Level.KEY_ROTATION:
-            return
         await self._rewrap_files()
         await self._count_remaining()
         self._announce(force=True)
         self._status.view()  # Records the retirements that all members have confirmed, while they are connected.
-        if self._raft.leading:
+        if self._raft.leading and self._store.level >= LOWEST_WRITABLE:
             await self._take_leader_steps()
 
     async def _extend_authorities(self) -> None:
@@ -287,7 +284,7 @@ class KeyRotator:
 
     async def begin(self, kind: str) -> str:
         """Start rotating one kind of key, and return the new key's ID. Raises Rejected or Retry."""
-        self._require_level()
+        require_writable(self._store.level)
         if kind != DATA:
             await self._change_identity(lambda rings: rings.with_next_key(kind, self._clock.wall_ms()))
             ring = self._keys.rings[kind]
@@ -307,7 +304,7 @@ class KeyRotator:
 
         `kind` is the kind of key, such as root or data. `timeout` is the seconds to wait for the leader.
         """
-        self._require_level()
+        require_writable(self._store.level)
         if kind == SEALING:
             raise Rejected(
                 "old sealing keys are kept: manifests in Git may need them",
@@ -380,20 +377,8 @@ class KeyRotator:
             with contextlib.suppress(ApiUnavailable):
                 await self._keeper.load_newer()
 
-    def _require_level(self) -> None:
-        """Raise an error unless the storage level shows that every node supports key rotation."""
-        if self._store.level < Level.KEY_ROTATION:
-            raise level_too_low(
-                f"keys can be rotated when the store is at level {Level.KEY_ROTATION}",
-                hint="`safe status` shows when the level rises, or what blocks it",
-            )
-
 
 def _raise_if_refused(result: Result) -> None:
     """Raise Rejected if the store refused the command."""
     if not result.ok:
         raise Rejected(result.message, code=result.code, hint=result.hint)
-
-
-# Released names, which raftsafe itself no longer uses.
-KEY_ROTATION_LEVEL: Final = Level.KEY_ROTATION

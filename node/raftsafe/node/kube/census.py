@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Any, Final, NamedTuple, Protocol
 
 from raftsafe.model.errors import describe_unexpected
-from raftsafe.model.field_changes import Reading
 from raftsafe.model.grants import cover
 from raftsafe.model.kube import field_reads, kube_paths, pods, weight
 from raftsafe.model.kube import pod as kube_pod
@@ -80,6 +79,10 @@ class Pod(NamedTuple):
     probes_only_port: bool = False
     rereads: bool = False
     """It has an explicit `notify: none`."""
+    reads: field_reads.FieldReads = field_reads.FieldReads()
+    """Which fields of its secrets the application gets."""
+    probes: ProbeTimes = ProbeTimes()
+    """How long its probes can take to show a wrong value."""
 
     @property
     def kind(self) -> str:
@@ -104,24 +107,6 @@ class Pod(NamedTuple):
         return f"{self.namespace}/{self.serviceaccount}"
 
 
-class _ParsedPod(Pod):
-    """A Pod with more of its spec. Create it only with `of`, because `_replace` copies nothing but the tuple.
-
-    The tuple's fields are released, and cannot grow. The rest must still travel with it: programs pass the pods of
-    `Census.of` to `reading_of` and `probes_of`, and also unpack them.
-    """
-
-    reads: field_reads.FieldReads
-    probes: ProbeTimes
-
-    @classmethod
-    def of(cls, pod: Pod, reads: field_reads.FieldReads, probes: ProbeTimes) -> _ParsedPod:
-        parsed = cls(*pod)
-        parsed.reads = reads
-        parsed.probes = probes
-        return parsed
-
-
 class _HeavyPod(Pod):
     """Stands for a pod that names too much to be kept. It is read again for each secret."""
 
@@ -129,7 +114,7 @@ class _HeavyPod(Pod):
 
 
 def _is_heavy(pod: Pod) -> bool:
-    reads = (pod.reads.referenced, pod.reads.private) if isinstance(pod, _ParsedPod) else ()
+    reads = (pod.reads.referenced, pod.reads.private)
     return weight.is_heavy((pod.sidecars, pod.variables, reads))
 
 
@@ -140,27 +125,14 @@ def _reduced_to(secret: str, pod: Pod) -> Pod:
         return (names & {secret} or frozenset({_OTHER_SECRETS})) if names else names
 
     requests = (pods.Request(mode, reduced(named), excluded & {secret}) for mode, named, excluded in pod.sidecars)
-    light = pod._replace(sidecars=list(dict.fromkeys(requests)), variables=reduced(pod.variables))
-    if isinstance(pod, _ParsedPod):
-        return _ParsedPod.of(light, pod.reads.reduced_to(secret), pod.probes)
-    return light
-
-
-def reading_of(pod: Pod, secret: str) -> Reading:
-    """Return which fields of a secret the pod's application gets."""
-    return pod.reads.of(secret) if isinstance(pod, _ParsedPod) else Reading()
-
-
-def probes_of(pod: Pod) -> ProbeTimes:
-    """Return how long the pod's probes can take to show a wrong value."""
-    if isinstance(pod, _ParsedPod):
-        return pod.probes
-    return ProbeTimes(pod.status.detection_seconds if pod.status else 0.0)
+    return pod._replace(
+        sidecars=list(dict.fromkeys(requests)), variables=reduced(pod.variables), reads=pod.reads.reduced_to(secret)
+    )
 
 
 def names_secret(pod: Pod, secret: str) -> bool:
     """Return whether the pod's spec names a secret, in its list, its variables or the rule of a rendered file."""
-    is_referenced = isinstance(pod, _ParsedPod) and secret in pod.reads.referenced
+    is_referenced = secret in pod.reads.referenced
     return is_referenced or secret in pod.variables or any(secret in sidecar[1] for sidecar in pod.sidecars)
 
 
@@ -288,7 +260,7 @@ class Census:
         metadata = pod.metadata
         labels = pod.metadata.labels
         probes = health.probe_times(pod)
-        detailed = known._replace(
+        return known._replace(
             variables=pods.variables(pod, self._store),
             verifies=pods.verifies(pod, self._store),
             restarts=pods.restarts(pod, self._store),
@@ -303,5 +275,6 @@ class Census:
             restarted_at=restart_mark(metadata.annotations.get(RESTARTED_AT)),
             has_started=pod.status.phase != "Pending",
             rereads=pods.rereads(pod, self._store),
+            reads=field_reads.parse(pod, self._store),
+            probes=probes,
         )
-        return _ParsedPod.of(detailed, field_reads.parse(pod, self._store), probes)

@@ -224,8 +224,3 @@ def _is_older(version: str, other: str) -> bool:
 
 def _key(listed: Object) -> tuple[str, str]:
     return listed["metadata"]["namespace"], listed["metadata"]["name"]
-
-
-# Released names, which raftsafe itself no longer uses.
-WATCH_SECONDS: Final = 1
-BOOKMARK_AFTER_SECONDS: Final = 30.0

@@ -235,7 +235,3 @@ def parse_access_review(body: bytes) -> bool:
     """Parse a SubjectAccessReview, and return whether it allows the access. Raises Malformed."""
     status = decode(body, _Review[_AccessStatus]).status
     return status.allowed and not status.denied
-
-
-# Released names, which raftsafe itself no longer uses.
-SIGNING_REQUESTS_PATH: Final = kube_paths.SIGNING_REQUESTS.everywhere()

@@ -110,7 +110,7 @@ class Connection(asyncio.Protocol):
         )
 
     def _report_peer_time(self, message: Message) -> None:
-        """Pass the time in a greeting or ping to the handler. Releases before 0.3.0 send none."""
+        """Pass the time in a greeting or ping to the handler."""
         if type(wall_ms := message.get("time")) is int:
             self.owner.handler.peer_time(name_of(self.member), wall_ms)
 

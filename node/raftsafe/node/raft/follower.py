@@ -67,7 +67,7 @@ class Follower:
         """Advance the commit index, and respond with the end of this log without waiting for pending entries."""
         state = self._state
         log = self._state.log
-        # Leaders of an older release do not send "committed".
+        # "committed" is optional, so that this node can follow any leader during an upgrade.
         self._record_leader_commit(message["committed" if "committed" in message else "commit"])
         # "commit" covers only what this member has acknowledged. But a log that ends with an entry of this leader
         # matches the leader's up to there, so a member that cannot write still applies every entry that it has.

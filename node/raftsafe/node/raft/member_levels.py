@@ -2,12 +2,13 @@
 
 A member stops if it receives data of a level that it does not support. The level therefore rises only after every
 member has supported the next one for some hours; until then, any member can be rolled back. A store without data has
-nothing to roll back to, and starts at the highest level that all members support. This module does no I/O.
+nothing to roll back to, and starts at the highest level that all members support. A store below LOWEST_WRITABLE
+refuses writes, so it moves to that level without the wait. This module does no I/O.
 """
 
 from collections.abc import Collection
 
-from raftsafe.model.levels import Level
+from raftsafe.model.levels import LOWEST_WRITABLE, Level
 from raftsafe.node.raft.interfaces import Message
 from raftsafe.node.raft.membership import name_of
 
@@ -23,7 +24,7 @@ class MemberLevels:
         """For each member: (the highest level that it supports, since when)."""
 
     def greeted(self, member: str, greeting: Message, now: float) -> None:
-        """Record the level in a member's greeting. The first release reports none, and supports level 1."""
+        """Record the level in a member's greeting. A member that reports none supports only level 1."""
         reads = greeting.get("reads")
         level = reads if type(reads) is int else Level.FIRST
         # Keep the time if the level is unchanged, so that a reconnect does not restart the wait.
@@ -31,8 +32,10 @@ class MemberLevels:
             self._supported[member] = (level, now)
 
     def next(self, members: Collection[str], connected: Collection[str], level: int, now: float) -> int | None:
-        """Return the level after `level` if the store may move to it now, or None. Each level has its own wait."""
-        return level + 1 if level < self._own_level and not self.waits_for(members, connected, level, now) else None
+        """Return the level that a store at `level` may move to now, or None."""
+        if level >= self._own_level or self.waits_for(members, connected, level, now):
+            return None
+        return _level_after(level)
 
     def shared(self, members: Collection[str], connected: Collection[str]) -> int:
         """Return the highest level that all members are known to support; 1 if any of them is disconnected."""
@@ -55,14 +58,19 @@ class MemberLevels:
             all_support_since = max(all_support_since, supported_since)
             if member not in connected:
                 reasons.append(f"{name_of(member)} is not connected")
-            elif supported <= level:
+            elif supported < _level_after(level):
                 reasons.append(f"{name_of(member)} runs a version that supports up to level {supported}")
         remaining = all_support_since + self._wait_seconds - now
-        if not reasons and remaining > 0:
+        if not reasons and remaining > 0 and level >= LOWEST_WRITABLE:
             reasons.append(
                 f"all members support level {level + 1}; it rises in {_format_duration(remaining)} if they still do"
             )
         return reasons
+
+
+def _level_after(level: int) -> int:
+    """Return the level that a store rises to next. From LOWEST_WRITABLE on, each level has its own wait."""
+    return max(level + 1, LOWEST_WRITABLE)
 
 
 def _format_duration(seconds: float) -> str:

@@ -36,7 +36,7 @@ def _config_index_of(greeting: Message) -> int:
 
 
 def _is_new(greeting: Message) -> bool:
-    """Return whether a peer has never joined under its ID. Releases before 0.3.0 report only "blank"."""
+    """Return whether a peer has never joined under its ID."""
     return greeting.get("new", greeting.get("blank")) is True
 
 
@@ -91,7 +91,7 @@ class Peers:
     def announce(self, parts: Message) -> None:
         """Merge `parts` into this node's announcement, and send the result to all connected peers."""
         own = {**self._announcements.get(self._core.member, {}), **parts}
-        frame = encode({"type": "word", "word": own})  # "word" is the released name of an announcement
+        frame = encode({"type": "word", "word": own})  # "word" is the name of an announcement on the wire
         self._announcements[self._core.member] = own
         for member in self._greetings:
             self._transport.send(member, frame)
@@ -241,7 +241,7 @@ class Peers:
         """Return the storage level that the store may move to now, or None. `unwritten` means that it has no data.
 
         A store without data has nothing to roll back to, so it moves immediately to the highest level that all members
-        support. Any other store rises one level at a time, after a wait.
+        support. For any other store, see member_levels.py.
         """
         config = self._membership.config
         now = self._core.clock.now()

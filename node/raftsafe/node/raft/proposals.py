@@ -7,7 +7,7 @@ applied. REFUSED and OVERLOADED mean that nothing changed.
 import itertools
 import math
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Any
 
 from raftsafe.node.raft.interfaces import REGULAR, StateMachine
 from raftsafe.node.raft.membership import Membership, name_of
@@ -180,7 +180,3 @@ def apply_committed(state: RaftState, machine: StateMachine, proposals: Proposal
         if (len(data) > LARGE_ENTRY_BYTES or not index % CLOCK_CHECK_ENTRIES) and now() > deadline:
             break
     state.last_applied = index
-
-
-# Released names, which raftsafe itself no longer uses.
-NO_ROOM_PREFIX: Final = sentences.NO_ROOM_PREFIX

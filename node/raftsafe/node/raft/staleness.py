@@ -37,6 +37,6 @@ class StalenessAnnouncer:
 
 
 def current_members(raft: RaftNode, own_name: str) -> set[str]:
-    """Return this node, and the connected members that are not stale. Releases before 0.4.0 never count as stale."""
+    """Return this node, and the connected members that are not stale."""
     stale = {name for name, parts in raft.announcements().items() if parts.get("stale") is True}
     return (set(raft.status().connected) - stale) | {own_name}

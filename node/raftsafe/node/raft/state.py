@@ -180,7 +180,7 @@ class RaftState(Variables):
         return room - DISK_BYTES_PER_ENTRY_BYTE * (self.log.appended_bytes - included_bytes)
 
     def add_room_report(self, response: Message) -> Message:
-        """Add this volume's room to a response for the leader. Releases before 0.3.0 neither send nor read it."""
+        """Add this volume's room to a response for the leader."""
         if self.room_measurement[0] < math.inf:
             response["room"] = self.room
         return response

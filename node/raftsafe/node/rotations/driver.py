@@ -19,7 +19,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from raftsafe.model.errors import Rejected, Retry
-from raftsafe.model.levels import Level
+from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.base.ticks import next_tick
 from raftsafe.node.crypto.decryptor import Decryptor
@@ -33,7 +33,7 @@ from raftsafe.node.kube.census import Census, Pod
 from raftsafe.node.kube.kube_api import ApiUnavailable
 from raftsafe.node.raft.node import RaftNode
 from raftsafe.node.raft.staleness import current_members
-from raftsafe.node.rotations import applier, crowded, turns
+from raftsafe.node.rotations import applier, crowded
 from raftsafe.node.rotations.former_values import FormerValues
 from raftsafe.node.rotations.late_pods import LatePods
 from raftsafe.node.rotations.progress import StepProgress, Waiting
@@ -181,7 +181,8 @@ class RotationDriver:
         Return the seconds spent on finding and reporting, which excludes waiting for the log.
         """
         began = self._clock.now()
-        is_leader = self._raft.leading and self._raft.has_quorum
+        # A leader that cannot commit a step yet acts as a follower, so that no timeout runs.
+        is_leader = self._raft.leading and self._raft.has_quorum and self._store.level >= LOWEST_WRITABLE
         waiting, due = await self._find_work(is_leader)
         waiting = self._awaited_versions() + waiting
         tracked = select_tracked(waiting, self._clock.wall_ms())
@@ -297,9 +298,9 @@ class RotationDriver:
         record = self._store.get(version.name)
         return version.applying is None and record is not None and record.applying is not None
 
-    def _without_busy_applier[AnyPod: (Pod, Receipt)](
-        self, version: Record, pods: Iterable[AnyPod]
-    ) -> Iterable[AnyPod]:
+    def _without_busy_applier[PodOrReceipt: (Pod, Receipt)](
+        self, version: Record, pods: Iterable[PodOrReceipt]
+    ) -> Iterable[PodOrReceipt]:
         """Leave out the applier's pods if their progress is tracked separately."""
         if not self._is_paused(version):
             return pods
@@ -371,10 +372,7 @@ class RotationDriver:
         if record is None or record.index != version.index:
             return
         kept = 0 if version.version == record.version else version.version
-        if self._store.level >= Level.EVIDENCE or not (kept or action == "reopen"):
-            await self._commit_step(
-                record, lambda origin: note_step(origin, record, action, rotation, kept), audit_fields
-            )
+        await self._commit_step(record, lambda origin: note_step(origin, record, action, rotation, kept), audit_fields)
 
     async def _track_applier(self, version: Record) -> None:
         """Record the applier's progress with `version`, from `applier.awaited`: confirmed, accepted already, or
@@ -478,8 +476,3 @@ class RotationDriver:
         except NotAuthentic:
             return "its value cannot be decrypted"
         return None if result.ok or result.code in ("conflict", "deleted", "not_found") else result.message
-
-
-# Released names, which raftsafe itself no longer uses.
-MAX_TRACKED_STEPS: Final = turns.MAX_TRACKED_STEPS
-TURN_MS: Final = turns.TURN_MS

@@ -78,7 +78,7 @@ class FormerValues:
         now = self._clock.now()
         self._list_at = {name: at for name, at in self._list_at.items() if at > now}
         for record in filter(self._is_due, self._provisional(names)):
-            # A node of an earlier release reports only on the applier, so its pods are judged as disconnected.
+            # The pods of a node that reports only on the applier are judged as disconnected.
             is_complete = all(by_node(f"{record.name} applier").values())
             reports = list(filter(None, by_node(_report_key(record)).values()))
             if is_complete and not any(report.lagging_count for report in reports):

@@ -110,7 +110,7 @@ class StepProgress:
             is_init_only = pods.mode_for(pod.sidecars, record.name) == "init"
             if not is_init_only and pod_digest(*pod.key) not in self._confirmed:
                 holdups[f"{pod.namespace}/{pod.name}"] = "disconnected"
-            # A sidecar of 0.2.0 confirms its files, and does not say that the application has variables.
+            # Confirmed files are not enough if the application has read the value as a variable.
             elif (is_init_only or record.name in pod.variables) and pod.created_ms <= available_ms + MAX_CLOCK_SKEW_MS:
                 holdups[f"{pod.namespace}/{pod.name}"] = "needs_restart"
         return holdups

@@ -12,7 +12,7 @@ derived from them.
     proposing.py    checks a command before it enters the log; quotas.py limits each namespace
     columns.py      derives the stored form, for command_bytes.py and snapshot.py; levels.py versions it
 
-`level` is the store's storage level. Older levels keep their rules, because nodes of older releases apply the same log.
+`level` is the store's storage level. Older levels keep their rules, because their log entries must replay as they did.
 `t` is the time of a command, in milliseconds. A *mark* records how a version reached the pods, or how it ended. A
 *weight* is the number of bytes that count against a limit. A *tombstone* is the last version number of a purged secret.
 *Data keys* encrypt the values, are numbered by generation, and are stored wrapped (encrypted) by the root key.

@@ -266,7 +266,3 @@ def note_progress(record: Record, command: c.NoteApplier, index: int, level: int
         record = replace(record, kept=_as_kept(record.settled()), kept_trial=None)
     # `waves` marks this change as progress, and keeps the log index of the last edit.
     return replace(record, applying=after, updated_ms=updated_ms, index=index, waves=(index, record.edited))
-
-
-# Released names, which raftsafe itself no longer uses.
-hold_for_applier = wait_for_applier

@@ -109,11 +109,6 @@ class FirstPod(NamedTuple):
         prefix = f"{kind_and_name.partition('/')[2]}-"[:_GENERATED_PREFIX_CHARACTERS]
         return self.is_vacant and namespace == own_namespace and pod.startswith(prefix)
 
-    @property
-    def holds_place(self) -> bool:
-        """The released name of `keeps_place`."""
-        return self.keeps_place
-
 
 FirstPods = Annotated[tuple[FirstPod, ...], Meta(max_length=MAX_FIRST_PODS)]
 LastWorkloads = Annotated[tuple[_Workload, ...], Meta(max_length=MAX_FIRST_PODS)]

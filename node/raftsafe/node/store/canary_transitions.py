@@ -8,7 +8,7 @@ are admitted one pod at a time (`Canary.first_pods`), and then by service accoun
 
 A put's `purpose` is "step" for a step of a rotation, and "join" for an edit of the version on trial. It is "continue"
 if the version on trial is put again after the settled version got the same edit. `level` is the store's storage level.
-Below the levels MARKS and CHANGE_RULES, the earlier rules apply, because nodes of older releases apply the same log.
+Below the levels MARKS and CHANGE_RULES, the earlier rules apply, because old log entries must replay as they did.
 """
 
 from msgspec.structs import asdict, replace

@@ -6,7 +6,8 @@ releases hold the same state only if they write, answer and refuse alike. docs/u
 To change a stored form, add a `Level` and its entry in RELEASES, and write the new form only once `State.level` has
 reached it. The old form stays readable forever; tests/vectors holds a store of each level.
 
-A new store starts at the newest level.
+A new store starts at the newest level. A store below LOWEST_WRITABLE (model/levels.py) takes no changes from this
+version, so code outside this package need not know the lower levels.
 """
 
 from collections.abc import Mapping
@@ -44,13 +45,3 @@ def check(level: int, release: str) -> None:
             f"the store is at level {level}, and this version supports up to level {NEWEST}",
             hint=f"run raftsafe {release} or newer on this node; its volume is intact and was not modified",
         )
-
-
-# Released names, which raftsafe itself no longer uses.
-MARKS: Final = Level.MARKS
-QUOTAS: Final = Level.QUOTAS
-KMS: Final = Level.KMS
-ROTATIONS: Final = Level.SECRET_ROTATION
-CHANGE_RULES: Final = Level.CHANGE_RULES
-APPLICATIONS: Final = Level.APPLICATIONS
-RESTORED_TIMES: Final = Level.RESTORED_TIMES

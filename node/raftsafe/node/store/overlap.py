@@ -256,26 +256,3 @@ def slots_full_error(record: Record, now_ms: int) -> Rejected | Retry:
     if canary is None and not waiting and now_ms < record.updated_ms + REPORT_PODS_MS:
         return Retry(message, hint=hint)
     return Rejected(message, code="conflict", hint=hint)
-
-
-# Released names, which raftsafe itself no longer uses.
-def keep_values_in_use(
-    fields: Fields, attributes: Attributes, replaced: Fields, settled: Fields, released: Fields
-) -> dict[str, bytes] | None:
-    """Return `fields` with the logins of `released` and `replaced` in its other slots, or None if none is missing.
-
-    This is the rule of 0.4.0, which infers what is in use from these versions. The store uses `with_logins_in_use`.
-    """
-    names = attributes.patterns if attributes.overlap else {}
-
-    def login_of(version: Fields, slot: str = "") -> Login:
-        return login_in({name: fields[name] for name in names} | dict(version), slot, names)
-
-    still_accepted = {login_of(version, slot) for version in (replaced, settled) for slot in SLOTS}
-    in_use = [login for login in (login_of(released), login_of(replaced)) if login in still_accepted]
-    if set(in_use) <= logins_of(fields, names):
-        return None
-    candidates = [*in_use, login_of(replaced, PREVIOUS_SUFFIX), *(login_of(fields, slot) for slot in OTHER_SLOTS)]
-    others = [login for login in dict.fromkeys(candidates) if login != login_of(fields)]
-    previous, upcoming = [*others, login_of(fields)][:2]
-    return with_login(with_login(fields, PREVIOUS_SUFFIX, names, previous), NEXT_SUFFIX, names, upcoming)

@@ -427,11 +427,6 @@ class Record(Stored, frozen=True):
             rotation=fit_rotation(kept.rotation, kept.attributes, old.created_ms),
         )
 
-    @property
-    def is_held(self) -> bool:
-        """The released name of `awaits_applier`."""
-        return self.awaits_applier
-
 
 def _estimate_kept(old: Version, attributes: Attributes) -> Kept:
     """Describe the released version of a wait that began below level EVIDENCE, which has saved only its recipe."""

@@ -12,7 +12,7 @@ otherwise silently diverge.
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -26,7 +26,7 @@ from raftsafe.node.store.outcomes import Outcome
 from raftsafe.node.store.quotas import Quotas, Usage
 from raftsafe.node.store.records import Limits, Record, Version
 from raftsafe.node.store.state import Draft, Page, State
-from raftsafe.node.store.transitions import decide, predicted_effects, rehearse
+from raftsafe.node.store.transitions import decide, rehearse
 
 Changed = list[Change]
 
@@ -168,10 +168,6 @@ class Store:
     def rehearsal(self) -> Rehearsal:
         """Start a dry run on the current state."""
         return Rehearsal(self._state, self._limits)
-
-    def predict_effects(self, command: Command) -> dict[str, Any]:
-        """Predict what `command` would do to a secret's canary, rotation or applier, as the keys of effects.py."""
-        return predicted_effects(self._state, command, self._limits)
 
     def answered(self, rid: bytes) -> bytes | None:
         """Return the result of the request with this ID, or None if it is not remembered."""

@@ -76,28 +76,6 @@ def decide(state: State, command: c.Command, index: int, limits: Limits) -> Outc
         return Outcome(encode_refusal(error))
 
 
-def predicted_effects(state: State, command: c.Command, limits: Limits) -> dict[str, Any]:
-    """Predict the notes of effects.py, for a store below level CHANGE_RULES, whose results do not include them."""
-    if not isinstance(command, c.Single | c.Purge | c.Batch):
-        return {}
-    if not any(_may_have_effects(state.get(part.name), part) for part in c.parts_of(command)):
-        return {}
-    outcome = decide(state, command, state.index + 1, limits)
-    if isinstance(command, c.Batch):
-        return effects.of_batch(state.get, outcome.records, command)
-    if not outcome.records and outcome.purged is None:
-        return {}
-    return effects.of_change(_existing_record(state, command.name), next(iter(outcome.records), None), command)
-
-
-def _may_have_effects(record: Record | None, command: c.Command) -> bool:
-    """Return False if there is no canary or rotation to report on, so that the prediction can be skipped."""
-    if record is None:
-        return False
-    generates = isinstance(command, c.Put | c.PatchMeta) and bool(command.attributes.generate)
-    return generates or record.canary is not None or record.rotation is not None
-
-
 def rehearse(draft: Draft, prunable_bytes: Counter[str], command: c.Single | c.Batch, limits: Limits) -> bytes:
     """Return the result that `command` would get, for a dry run.
 

@@ -122,7 +122,7 @@ class BindingWatch:
         try:
             async with asyncio.TaskGroup() as group:
                 followers = []
-                # Service accounts come first: the roles of 0.3.0 forbid that list, but allow the much longer one.
+                # Service accounts come first: a role may forbid that list, but allow the much longer one.
                 for watch in (self._accounts, self._pods):
                     await watch.list(MAX_OBJECTS_PER_STREAM * self._count_streams())
                     followers.append(group.create_task(watch.follow()))

@@ -427,7 +427,3 @@ class Revocations:
         else:
             pause = REFUSED_INTERVAL_SECONDS
         entry.next_review_at = self._clock.now() + pause
-
-
-# Released names, which raftsafe itself no longer uses.
-WATCHED_CHECK_SECONDS: Final = 4.0

@@ -10,7 +10,8 @@ from raftsafe.node.audit.audit_log import NodeAudit
 from raftsafe.node.audit.results import changed_secrets
 from raftsafe.node.raft.node import RaftNode
 from raftsafe.node.store.command_bytes import encode
-from raftsafe.node.store.commands import Command
+from raftsafe.node.store.commands import Command, RaiseLevel
+from raftsafe.node.store.proposing import require_writable
 from raftsafe.node.store.store import Store
 from raftsafe.node.writes.proposal_tracker import ProposalTracker
 
@@ -51,9 +52,13 @@ class Committer:
 
         Pass no event only for a change that is audited elsewhere, such as in node/duties/change_audit.py.
 
-        Raises Rejected for a command that cannot be encoded, and Retry if there is no answer. If the command is applied
-        anyway, its line is written when this node learns of that, whichever node leads by then.
+        Raises Rejected for a command that cannot be encoded, and Retry if the store's level is too low or there is no
+        answer. If the command is applied anyway, its line is written when this node learns of that, whichever node
+        leads by then.
         """
+        # A store without a data key holds no value yet, and needs that key to become ready.
+        if self._store.keys and not isinstance(command, RaiseLevel):
+            require_writable(self._store.level)
         audit_late = functools.partial(self._write, event, {"late": True})
         answer = await self._tracker.propose(command.rid, encode(command, self._store.level), timeout, audit_late)
         if answer["ok"]:

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from raftsafe.node.api import stall_detector
+from raftsafe.node.api import admin_api, stall_detector
 
 from .rig import Api, Node, Tls, serving
 
@@ -35,3 +35,9 @@ async def api(node: Node, tls: Tls, real_time: None) -> AsyncIterator[Api]:
 def make_api(tls: Tls, store_level: int, real_time: None):
     """serving(Node(...)) for tests that need a node of another kind."""
     return lambda level=store_level, **settings: serving(Node(level=level, **settings), tls)
+
+
+@pytest.fixture
+def older_writer(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the API write below LOWEST_WRITABLE as older releases did, to set up what the rules of such a level store."""
+    monkeypatch.setattr(admin_api, "require_writable", lambda level: None)

@@ -68,7 +68,6 @@ class OneMember:
         self.index = 0
         self.resized = 0
         self.size = 1
-        self.peers_read = NEWEST
         self.announced: list[dict[str, Any]] = []
         self.write_seconds, self.sync_seconds = Histogram(), Histogram()
 
@@ -114,9 +113,6 @@ class OneMember:
 
     async def wait_applied(self, index: int, timeout: float) -> bool:
         return self.store.index + self.resized >= index  # membership entries do not reach the store
-
-    def lowest_level(self) -> int:
-        return self.peers_read
 
     def announce(self, **parts: Any) -> None:
         self.announced.append(parts)

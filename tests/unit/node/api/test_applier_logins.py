@@ -2,10 +2,9 @@
 
 import pytest
 
-from raftsafe.model.attributes import Attributes
 from raftsafe.model.levels import Level
 from raftsafe.node.delivery import policy
-from raftsafe.node.store import commands, overlap
+from raftsafe.node.store import commands
 from raftsafe.node.store.command_bytes import encode
 from raftsafe.node.store.store import Store
 from raftsafe.node.writes.generated.steps import due_step
@@ -65,6 +64,7 @@ def db(api, node):
 
 
 @pytest.mark.level(Level.RESTORED_TIMES)
+@pytest.mark.usefixtures("older_writer")
 async def test_wait_continues_after_an_upgrade(db):
     old, new = await db.put(), await db.put(confirmed=False)
     await db.node.raft.raise_level()
@@ -74,6 +74,7 @@ async def test_wait_continues_after_an_upgrade(db):
 
 
 @pytest.mark.level(Level.RESTORED_TIMES)
+@pytest.mark.usefixtures("older_writer")
 async def test_value_that_was_refused_before_an_upgrade_can_be_corrected(db):
     in_use = {await db.put(), await db.put()}
     await db.put(confirmed=False)
@@ -82,6 +83,7 @@ async def test_value_that_was_refused_before_an_upgrade_can_be_corrected(db):
 
 
 @pytest.mark.level(Level.RESTORED_TIMES)
+@pytest.mark.usefixtures("older_writer")
 async def test_value_that_leaked_before_an_upgrade_does_not_return(db):
     await db.put()
     await db.send("POST", "/rotate", {"now": True})
@@ -167,11 +169,3 @@ async def test_undo_names_no_tried_version_as_the_one_before_it(db):
     while db.record.rotation.step:
         await db.step()
     assert db.record.find(1) is None and (await db.api.call("GET", PATH)).json["canary"] is None
-
-
-def test_keep_values_in_use_takes_the_arguments_of_its_release():
-    attributes = Attributes(generate={"key": "bytes:8"}, overlap="1h")
-    old, new = ({f"key{slot}": value for slot in overlap.SLOTS} for value in (b"old", b"new"))
-    kept = overlap.keep_values_in_use(new, attributes, replaced=old, settled=old, released=old)
-    assert kept == new | {"key.previous": b"old"}
-    assert overlap.keep_values_in_use(kept, attributes, old, old, old) is None

@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 import pytest
 
 from raftsafe.cli import recovery
-from raftsafe.model.levels import Level
+from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.node.backup.header import BINDING, MAGIC, RECOVERY_KEY
 from raftsafe.node.crypto.sealing import SUITE
 from raftsafe.node.store.levels import NEWEST
@@ -21,9 +21,9 @@ from .backups import PRIVATE, encoded, filled, noted, restored, transfer
 pytestmark = pytest.mark.slow
 
 
-@pytest.fixture(params=[Level.FIRST, NEWEST])
+@pytest.fixture(params=[LOWEST_WRITABLE, NEWEST])
 def store_level(request: pytest.FixtureRequest) -> int:
-    """These tests also run at the first level, where a store stays during an upgrade from 0.1.0."""
+    """These tests also run at the level where a store stays for some hours after an upgrade."""
     return request.param
 
 

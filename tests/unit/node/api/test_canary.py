@@ -5,8 +5,6 @@ from typing import Any
 
 import pytest
 
-from raftsafe.model.levels import Level
-
 from .canary_steps import PATH, admit, canary
 
 
@@ -132,13 +130,6 @@ async def test_apply_starts_a_canary_per_secret(tried: Any) -> None:
     assert (await canary(tried))["version"] == 3
     again = (await tried.call("POST", "/v1/apply", {"secrets": secrets})).json["secrets"]
     assert {one["result"] for one in again} == {"unchanged"}, "who declares it again does not begin anew"
-
-
-@pytest.mark.level(Level.FIRST)
-async def test_store_at_an_older_level_says_when_canaries_work(api: Any) -> None:
-    await api.put("payments/db")
-    refused = await api.put("payments/db", b"two", canary=True)
-    assert (refused.status, refused.code) == (503, "unavailable") and "safe status" in refused.json["hint"]
 
 
 async def test_non_boolean_canary_flag_is_rejected(api: Any) -> None:

@@ -81,6 +81,7 @@ async def test_canary_after_a_defective_first_version_never_falls_back_to_it(api
     assert api.node.store.get(NAME).canary is None
 
 
+@pytest.mark.usefixtures("older_writer")
 async def test_patch_of_another_field_does_not_undo_a_canary(api):
     await api.call("PUT", PATH, body(GOOD))
     await api.call("PUT", PATH, body(GOOD | {"password": b"y"}, canary=True))
@@ -92,6 +93,7 @@ async def test_patch_of_another_field_does_not_undo_a_canary(api):
     assert [warning["code"] for warning in answer["warnings"]] == ["key_mismatch"]
 
 
+@pytest.mark.usefixtures("older_writer")
 async def test_leader_finds_only_defects_that_the_canary_brings(api, monkeypatch):
     monkeypatch.setattr(api.node.store._state, "level", Level.CHANGE_RULES)
     checker = TrialChecker(api.node.keyring)
@@ -166,6 +168,7 @@ async def test_leader_checks_a_canary_again_when_its_window_moves(api):
 
 @pytest.mark.parametrize("level", [Level.CANARIES, Level.CHANGE_RULES])
 @pytest.mark.parametrize("code", UNUSABLE)
+@pytest.mark.usefixtures("older_writer")
 async def test_leader_finds_an_unusable_pair_at_lower_levels(api, monkeypatch, code, level):
     monkeypatch.setattr(api.node.store._state, "level", level)
     await api.call("PUT", PATH, body(pair()))

@@ -151,7 +151,7 @@ def test_queries_are_decoded():
 @pytest.mark.parametrize(
     ("text", "names"),
     [
-        (f"{CANARY}=1", "the query has a key that does not exist"),  # `safe` recognises older nodes by this
+        (f"{CANARY}=1", "the query has a key that does not exist"),
         ("limit=1&limit=2", "twice"),
         (f"prefix={CANARY * 20}", "too long"),
         (f"consistency={CANARY}", "consistency is neither linearizable nor local"),

@@ -173,7 +173,7 @@ async def test_history_of_an_undecryptable_value_is_served(api):
     assert (await changes(api))[1] == {"base": 1, "perhaps_changed": ["value"]}
 
 
-async def test_a_restore_keeps_authors_if_the_level_stores_them(api, other, make_api):
+async def test_a_restore_keeps_authors(api, other):
     log_in(api, CONTROL)
     await apply(api, "settled")
     log_in(api, "tester")
@@ -184,10 +184,6 @@ async def test_a_restore_keeps_authors_if_the_level_stores_them(api, other, make
     await restored(other, backup)
     assert await authors(other) == [("user", "tester"), ("safesecret", NAME)]
     assert await authors(other, f"{PATH}-a") == [("user", "tester")]
-    async with make_api(level=Level.PAUSES) as older:
-        await restored(older, backup)
-        assert await authors(older) == [None, None]
-        assert older.node.value(NAME) == {"value": b"settled"}
 
 
 async def restored_versions(api, path=PATH):
@@ -234,6 +230,7 @@ async def test_the_first_versions_in_another_store_are_called_restored(api, othe
 
 
 @pytest.mark.level(Level.PAUSES)
+@pytest.mark.usefixtures("older_writer")
 async def test_old_versions_have_changes_but_no_author_even_after_a_restore(api, make_api):
     log_in(api, CONTROL)
     await apply(api, "1")

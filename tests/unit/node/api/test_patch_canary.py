@@ -4,14 +4,11 @@ from typing import Any
 
 import pytest
 
-from raftsafe.model.levels import Level
-
 from .canary_steps import PATH, admit, canary
 
 NAME = "payments/db"
 ONE, TWO = "MQ==", "Mg=="
 BEFORE = {"user": b"1", "password": b"1", "host": b"1"}
-LEVELS = [pytest.param(level, marks=pytest.mark.level(level)) for level in (Level.CANARIES, Level.EVIDENCE)]
 
 
 @pytest.fixture(autouse=True)
@@ -23,8 +20,7 @@ async def try_field(api: Any, field: str, value: str | None = TWO, **more: Any) 
     return await api.call("PATCH", PATH, {"fields": {field: value}, "canary": True, **more})
 
 
-@pytest.mark.parametrize("level", LEVELS)
-async def test_patches_share_a_canary_and_are_undone_together(api: Any, level: int) -> None:
+async def test_patches_share_a_canary_and_are_undone_together(api: Any) -> None:
     await try_field(api, "password")
     await try_field(api, "host", None)
     assert api.node.value(NAME) == {"user": b"1", "password": b"2"}
@@ -44,9 +40,3 @@ async def test_patch_that_cannot_be_tried_in_the_running_canary_is_refused(api: 
 @pytest.mark.parametrize("body", [{}, {"promote": True}, {"expires_ms": 1}])
 async def test_canary_needs_a_field(api: Any, body: Any) -> None:
     assert (await api.call("PATCH", PATH, {"canary": True, **body})).status == 400
-
-
-@pytest.mark.level(Level.KEY_ROTATION)
-async def test_store_without_canaries_does_not_apply_it_as_a_plain_patch(api: Any) -> None:
-    assert (await try_field(api, "password")).status >= 400
-    assert api.node.value(NAME) == BEFORE

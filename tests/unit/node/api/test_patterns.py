@@ -1,4 +1,4 @@
-"""Patterns that 0.3.0 reads differently: when the store accepts them, and how it finds values of the old reading."""
+"""Patterns that 0.3.0 reads differently: how the store finds values of the old reading."""
 
 import pytest
 
@@ -20,35 +20,19 @@ async def propose(api, command):
 
 
 @pytest.fixture
-async def older(make_api):
-    """A store at the level of 0.3.0, with a secret whose value that release generated from NEGATED."""
+async def older(make_api, older_writer):
+    """An upgraded store, with a secret whose value 0.3.0 generated from NEGATED."""
     async with make_api(level=Level.SECRET_ROTATION) as api:
         await api.put(NAME, OLD_VALUE)
         attributes = Attributes(generate={"value": NEGATED}).over(NONE)
         await propose(api, commands.PatchMeta(rid=b"2" * 16, t=1, actor="test", name=NAME, attributes=attributes))
+        await api.node.raft.raise_level()
         yield api
 
 
 async def listed(api):
     answer = await api.call("GET", "/v1/secrets?generated=true")
     return answer.json["secrets"][0].get("misgenerated")
-
-
-@pytest.mark.parametrize("pattern", ["base64:32", "x[^a]{32}"])
-async def test_new_pattern_is_refused_until_the_level_rises(older, pattern):
-    change = {"generate": {"key": pattern}}
-    batch = {"secrets": [{"name": NAME, **change}]}
-    requests = [
-        ("PATCH", PATH, {"generate": {"value": pattern}}),
-        ("PUT", PATH, change),
-        ("POST", "/v1/apply?dry_run=true", batch),
-        ("POST", "/v1/apply", batch),
-    ]
-    for request in requests:
-        refusal = (await older.call(*request)).json
-        assert refusal["subcode"] == "level_too_low" and f"level {Level.CHANGE_RULES}" in refusal["detail"]
-    await older.node.raft.raise_level()
-    assert [(await older.call(*request)).status for request in requests] == [200] * len(requests)
 
 
 async def test_secret_with_a_stored_negated_set_can_be_changed_below_the_level(older):

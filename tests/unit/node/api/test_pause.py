@@ -5,7 +5,6 @@ import base64
 import pytest
 
 from raftsafe.model.api.answers import HIDDEN, Pause, PausedWorkload
-from raftsafe.model.levels import Level
 from raftsafe.node.kube.reviews import User
 from raftsafe.node.store.canary import FirstPod
 
@@ -188,31 +187,6 @@ async def test_pod_that_awaits_a_restart_is_hidden_from_a_team(api, paused):
 # A store that cannot pause
 
 
-@pytest.mark.level(Level.FIRST_PODS)
-@pytest.mark.parametrize("state", ["another value", "the settled value", "the value on trial", "purged"])
-@pytest.mark.parametrize("way", [*WAYS, "dry run"])
-async def test_store_that_cannot_pause_refuses_the_write(api, way, state):
-    if state == "the value on trial":
-        await write(api, "put", b"new", canary=True)
-    elif state == "purged":
-        await api.call("POST", f"{PATH}/purge")
-    before, value = api.node.store.get(NAME), b"old" if state == "the settled value" else b"new"
-    way, query = ("apply", "?dry_run=true") if way == "dry run" else (way, "")
-    answer = await write(api, way, value, query, **PAUSE)
-    assert answer.status == 503 and "level 14" in answer.json["detail"]
-    assert api.node.store.get(NAME) is before
-    await api.node.raft.raise_level()
-    assert (await write(api, "put", value, **PAUSE)).status == 200
-
-
-@pytest.mark.level(Level.FIRST_PODS)
-async def test_store_that_cannot_pause_stores_no_secret_of_the_same_file(api):
-    secrets = [{"name": "payments/other", "fields": USER}, {"name": NAME, "fields": USER, **PAUSE}]
-    assert (await api.call("POST", "/v1/apply", {"secrets": secrets})).status == 503
-    assert api.node.store.get("payments/other") is None
-    assert (await resume(api)).status == 503
-
-
 # Repeats and joins
 
 
@@ -392,12 +366,6 @@ async def test_revert_to_a_file_without_a_pause_ends_the_canary(api, paused, is_
     assert holders(api, b"old") == PODS
 
 
-@pytest.mark.level(Level.PAUSES)
-async def test_revert_has_the_result_of_an_older_node_until_all_are_upgraded(api, paused):
-    await write(api, "apply", b"old", canary=True)
-    assert (await canary(api))["version"] == 3
-
-
 @pytest.mark.parametrize("undoes_first", [False, True])
 async def test_revert_with_an_applier_has_a_canary_unless_an_undo_comes_first(api, undoes_first):
     await api.call("PATCH", PATH, {"applier": "payments/applier"})
@@ -421,16 +389,6 @@ async def test_unchanged_file_without_a_canary_does_not_hide_the_undo_of_a_put(a
         assert entry["result"] == "unchanged"
     assert (await canary(api))["state"] == "undone"
     assert holders(api, b"old") == PODS
-
-
-@pytest.mark.level(Level.PAUSES)
-@pytest.mark.parametrize(
-    ("declared", "result"), [({}, "unchanged"), ({"canary": True}, "unchanged"), (PAUSE, "updated")]
-)
-async def test_revert_after_an_undo_has_the_result_of_an_older_node(api, paused, declared, result):
-    await api.call("POST", f"{PATH}/undo")
-    [entry] = (await write(api, "apply", b"old", **declared)).json["secrets"]
-    assert entry["result"] == result
 
 
 @pytest.mark.parametrize("declared", [{}, {"canary": True}])

@@ -80,14 +80,6 @@ async def test_a_pod_that_two_nodes_know_is_counted_once(shared):
     assert len(merge.rollout(answers).counted) == 3
 
 
-async def test_a_pod_that_moved_to_an_older_node_is_counted_once(shared):
-    shared.node.raft.peers_read = 4
-    new, pods = await seen(shared), shared.node.sidecars.all
-    pods[:] = [dataclasses.replace(pods[2], node="safe-1", placed={"payments/db": 3}, since_ms=1 << 42)]
-    old = await shared.call("GET", f"{PATH}/rollout")  # with all names, as such a node answers everybody
-    assert len(merge.rollout([msgspec.json.decode(each.body, type=Rollout) for each in (new, old)]).counted) == 3
-
-
 async def test_pseudonyms_differ_between_secrets(shared):
     await shared.put("payments/ca", grants=["*/*"])
     one, other = [(await seen(shared, f"/v1/secrets/payments/{name}/rollout")).json["pods"] for name in ("db", "ca")]

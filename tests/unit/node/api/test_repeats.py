@@ -4,7 +4,6 @@ import base64
 
 import pytest
 
-from raftsafe.model.levels import Level
 from raftsafe.node.api import repeats
 from raftsafe.node.store import commands
 
@@ -184,10 +183,3 @@ async def test_rollback_does_not_pass_over_a_deletion(api):
     await ok(api, "DELETE", PATH)
     await write(api, b"same")
     assert (await api.call("POST", f"{PATH}/rollback", {})).code == "conflict"
-
-
-@pytest.mark.level(Level.EVIDENCE)
-async def test_store_of_the_previous_level_restores_the_previous_version_too(api):
-    for value in (b"retired", b"current", b"current", b"current"):
-        await write(api, value)
-    assert await roll_back(api) == b"current"

@@ -1,7 +1,6 @@
 """A large restore stays cheap: secrets share a command, and the first upload only verifies."""
 
 import pytest
-from msgspec.structs import replace
 
 from raftsafe.model.levels import Level
 from raftsafe.node.store import commands
@@ -30,18 +29,10 @@ def batches(api):
     return [[put.name for put in command.changes] for command in decoded if isinstance(command, commands.Batch)]
 
 
-@pytest.mark.parametrize(
-    ("level", "groups"),
-    [
-        (NEWEST, [NAMES]),
-        (Level.RESTORED_TIMES - 1, [["pay/s0", "pay/s2", "pay/s4"], ["pay/s1", "pay/s3"], ["pay/s5"]]),
-    ],
-)
-async def test_new_secrets_share_a_command_and_keep_their_own_data(backup, other, audited, level, groups):
-    other.node.store._state.level = level
+async def test_new_secrets_share_a_command_and_keep_their_own_data(backup, other, audited):
     result = await restored(other, backup, only="pay/*")
     assert result["restored_names"] == NAMES
-    assert batches(other) == groups
+    assert batches(other) == [NAMES]
     lines = {line["secret"]: line for line in audited if line.get("restore") == "restored"}
     for name, written_ms in zip(NAMES, TIMES, strict=True):
         record, line = other.node.store.get(name), lines[name]
@@ -90,8 +81,8 @@ async def test_verify_only_checks_the_file_and_the_selection_and_plans_nothing(a
 
 async def test_verify_only_refuses_a_backup_that_needs_a_higher_level(api, make_api):
     await api.put("pay/db")
-    stored(api, "pay/db", attributes=replace(api.node.store.get("pay/db").attributes, applier="pay/applier"))
+    stored(api, "pay/db", attributes=api.node.store.get("pay/db").attributes.with_always_canary(True))
     backup = await filled(api)
-    async with make_api(level=Level.FIRST) as old:
+    async with make_api(level=Level.AUTHORS) as old:
         status, answer = await transfer(old, "POST", "/v1/backup/restore?verify_only=true", backup)
         assert (status, len(old.node.store)) == (503, 0) and b"waits for level" in answer

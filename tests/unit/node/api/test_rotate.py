@@ -31,12 +31,6 @@ async def test_a_secret_without_generated_fields_is_shown_and_audited_as_before(
     assert (await rotate(api)).code == "conflict"
 
 
-@pytest.mark.level(Level.FIRST)
-async def test_an_older_store_refuses_until_its_level_has_risen(api):
-    assert (await api.call("PUT", PATH, RECIPE)).code == "unavailable"
-    assert (await api.put(NAME, keep_window=True)).status == 200
-
-
 @pytest.mark.parametrize(
     "body",
     [
@@ -172,7 +166,7 @@ async def test_pods_of_other_namespaces_are_not_named(made):
 
 
 @pytest.fixture
-async def made_at_level_8(make_api):
+async def made_at_level_8(make_api, older_writer):
     async with make_api(level=Level.SECRET_ROTATION) as api:
         assert (await api.call("PUT", PATH, {"fields": USER, **RECIPE})).status == 200
         yield api
@@ -208,22 +202,6 @@ async def test_rollback_to_a_version_without_saved_settings_drops_settings_that_
     assert (await made.call("POST", f"{PATH}/rollback", {"to": 2})).json["rotation_restored"]
     after = (await made.call("GET", PATH)).json
     assert after["generate"] == {"value": "bytes:8"} and "overlap" not in after
-
-
-async def test_level_8_keeps_written_fields_on_trial_and_reports_the_effect(made_at_level_8):
-    made, before = made_at_level_8, row(made_at_level_8)
-    await apply(made, fields=OTHER, canary=True, **RECIPE)
-    patched = await made.call("PATCH", PATH, {"fields": {"host": "AA=="}})
-    assert patched.json["in_progress"] == {"canary": "joined"}
-    assert (await rotate(made, now=True)).json["in_progress"] == {"canary": "continued", "settled_version": 4}
-    assert (settled(made)["user"], made.node.value(NAME)["user"]) == (b"app", b"other")
-    assert settled(made)["key"] == row(made)[1] not in before
-
-
-async def test_level_8_does_not_give_the_window_on_trial_to_all_pods(made_at_level_8):
-    await made_at_level_8.put(NAME, canary=True, not_before_ms=1 << 50)
-    await made_at_level_8.put(NAME, keep_window=True)
-    assert made_at_level_8.node.store.get(NAME).attributes.window == (None, None)
 
 
 async def test_patch_with_if_version_is_retried_when_only_the_wave_has_changed(made):

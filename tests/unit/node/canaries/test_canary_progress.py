@@ -101,12 +101,11 @@ def test_missing_report_delays_the_wave_and_then_causes_a_rollback(
     ("report", "pod"),
     [
         (tried(failure_message="shop/web-4: 500", failures=(Failure("shop/web-4", "500", True),)), "shop/web-4"),
-        (tried(failure_message="shop/web-4: 500"), "shop/web-4"),
         (tried(waiting_count=1, oldest_waiting=WaitingPod("shop/web-4", "no_space")), "shop/web-4"),
         (tried(admitted_count=0), "shop/web-4"),
         (None, ""),
     ],
-    ids=["failure", "failure at a node of 0.3.0", "silent pod", "vanished pod", "silent node"],
+    ids=["failure", "silent pod", "vanished pod", "silent node"],
 )
 def test_undo_names_the_pod_that_caused_it(make_record: Any, report: CanaryReport | None, pod: str) -> None:
     course = CanaryProgress()

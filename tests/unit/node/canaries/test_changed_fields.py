@@ -94,7 +94,7 @@ def test_promotion_is_untried_after_a_wave_that_read_nothing_new() -> None:
     cluster.write(API_KEY="old", USER="bob")
     cluster.until(lambda: cluster.record.canary.wave > 1)
     origin: Any = {"rid": cluster.token(16), "actor": "me", "t": 1}
-    assert promotion(cluster.record, origin, None, cluster.store.level).untried
+    assert promotion(cluster.record, origin, None).untried
 
 
 @pytest.mark.parametrize("reader", range(4))

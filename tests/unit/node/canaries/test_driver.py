@@ -15,7 +15,6 @@ from raftsafe.node.certificates.trials import TrialChecker
 from raftsafe.node.delivery.receipts import Receipt
 from raftsafe.node.delivery.rollout import RECEIPTS_PER_TURN
 from raftsafe.node.store import commands as c
-from raftsafe.node.store.levels import NEWEST
 from raftsafe.node.store.records import Record
 
 from .world import NAME, NODES, World, having
@@ -187,14 +186,19 @@ def test_a_canary_is_undone_when_only_its_own_version_expires() -> None:
     assert world.record.sealed == b"old" and world.record.is_valid(int(world.now) * 1000)
 
 
-@pytest.mark.parametrize(("level", "more"), [(NEWEST, ["shop/a", "shop/b", "shop/c", "shop/d"]), (4, [])])
-def test_the_canaries_of_one_namespace_do_not_hold_up_those_of_another(level, more):
-    world, lab = World(level), [f"lab/s{number}" for number in range(40)]
+def test_the_canaries_of_one_namespace_do_not_hold_up_those_of_another():
+    world, lab = World(), [f"lab/s{number}" for number in range(40)]
     for name in (*lab, *(f"shop/{letter}" for letter in "abcde")):
         for value in (b"1", b"2"):
             content = {"fields": (("value", 1),), "generation": 1, "write_id": value, "sealed": value}
             world.do(c.Put, name=name, canary=value == b"2", **content)
-    assert [record.name for record in world.drivers["safe-0"]._active_canaries()] == lab[:32] + more
+    assert [record.name for record in world.drivers["safe-0"]._active_canaries()] == [
+        *lab[:32],
+        "shop/a",
+        "shop/b",
+        "shop/c",
+        "shop/d",
+    ]
 
 
 async def test_report_on_thousands_of_pods_yields_to_the_event_loop_and_loses_nothing():

@@ -8,7 +8,6 @@ import pytest
 
 from raftsafe.control.controller.restarting import canary as restart_canary
 from raftsafe.model.kube.workloads import RESTARTED_AT
-from raftsafe.model.levels import Level
 from raftsafe.node.api import views
 from raftsafe.node.store.levels import NEWEST
 
@@ -108,9 +107,9 @@ def test_one_workload_goes_first_and_then_the_others_together(accounts: str) -> 
     assert first + 90 <= others[0][0] <= shop.now - 90
 
 
-@pytest.mark.parametrize(("level", "accounts"), [(NEWEST, "aa"), (NEWEST, "abcdef"), (Level.EVIDENCE - 1, "abb")])
-def test_late_crash_in_the_last_workload_undoes_the_value(level: int, accounts: str) -> None:
-    shop = Shop(level)
+@pytest.mark.parametrize("accounts", ["aa", "abcdef"])
+def test_late_crash_in_the_last_workload_undoes_the_value(accounts: str) -> None:
+    shop = Shop()
     *_, last = (Workload(shop, f"app{number}", account) for number, account in enumerate(accounts))
     last.crashes_after = 85
     shop.begin()

@@ -80,7 +80,7 @@ def test_promotion_invents_no_evidence(notify: str, untried: bool) -> None:
     readers(cluster, 4, notify)
     begin(cluster, wave=2)
     origin: Any = {"rid": bytes(16), "t": 1, "actor": "me"}
-    assert promotion(cluster.record, origin, None, cluster.store.level).untried is untried
+    assert promotion(cluster.record, origin, None).untried is untried
 
 
 @pytest.mark.parametrize("crashes", [False, True])

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from raftsafe.model.levels import Level
+from raftsafe.model.levels import LOWEST_WRITABLE, Level
 from raftsafe.node.delivery import policy
 from raftsafe.node.store import commands as c
-from raftsafe.node.store.levels import NEWEST, RELEASES
+from raftsafe.node.store.levels import RELEASES
 
 from .shop import STEP_SECONDS, Shop, Workload
 from .world import NAME
@@ -42,19 +42,6 @@ def test_wrong_value_reaches_one_pod(kind: str, replicas: int, fails_after: int)
     web.fails_after = fails_after + 3 * STEP_SECONDS
     assert shop.finish().startswith(f"undone: shop/{web.with_value[0].name}: ")
     assert (len(web.with_value), web.fewest_ready, web.restarted_at) == (1, replicas - 1, None)
-
-
-@pytest.mark.parametrize("kind", KINDS)
-def test_right_value_costs_one_more_pod_and_one_more_observation(kind: str) -> None:
-    durations = []
-    for level in (NEWEST, Level.EVIDENCE):
-        shop = Shop(level)
-        web = Workload(shop, "web", **KINDS[kind])
-        shop.begin()
-        assert (shop.finish(), shop.record.skipped) == ("passed", ())
-        assert len(web.created) == 6 + (level == NEWEST) and all(pod in web.with_value for pod in web.pods)
-        durations.append(shop.now - shop.began)
-    assert 90 <= durations[0] - durations[1] <= 90 + 8 * STEP_SECONDS
 
 
 class SlowShop(Shop):
@@ -208,17 +195,6 @@ def test_workload_that_is_scaled_away_leaves_the_value_untried(replicas: int) ->
     assert (shop.outcome, shop.record.skipped) == ("untried", (("shop/Deployment/web", "gone"),))
 
 
-@pytest.mark.parametrize(("fails_after", "outcome"), [(None, "passed"), (60, "undone")])
-def test_canary_that_restarts_a_workload_ends_after_the_level_has_risen(fails_after: int | None, outcome: str) -> None:
-    shop = Shop(Level.EVIDENCE)
-    web, other = Workload(shop, "a"), Workload(shop, "b")
-    web.fails_after = fails_after
-    shop.begin()
-    shop.until(lambda: web.with_value)
-    shop.do(c.RaiseLevel, level=NEWEST, release=RELEASES[NEWEST])
-    assert shop.finish().startswith(outcome) and len(other.with_value) == (3 if outcome == "passed" else 0)
-
-
 def test_new_value_first_undoes_the_one_that_a_first_pod_started_with() -> None:
     shop, _ = observed()
     shop.put(b"three", canary=True)
@@ -237,3 +213,28 @@ def test_only_pods_of_the_workload_wait_for_its_vacancy() -> None:
         ("bank", "default", "web-x"),
     ]
     assert [policy.awaits_first_pod(shop.store.get(NAME), *pod, "uid") for pod in pods] == [True, False, False, False]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_right_value_costs_one_more_pod(kind: str) -> None:
+    shop = Shop()
+    web = Workload(shop, "web", **KINDS[kind])
+    shop.begin()
+    assert (shop.finish(), shop.record.skipped) == ("passed", ())
+    assert len(web.created) == 7 and all(pod in web.with_value for pod in web.pods)
+
+
+@pytest.mark.parametrize(("level", "stage"), [(Level.APPLICATIONS, ""), (Level.EVIDENCE, "first")])
+@pytest.mark.parametrize(("fails_after", "outcome"), [(None, "passed"), (60, "undone")])
+def test_restarts_that_an_older_leader_began_end_after_the_rise(
+    level: int, stage: str, fails_after: int | None, outcome: str
+) -> None:
+    shop = Shop(level)
+    web, other = Workload(shop, "a", account="a"), Workload(shop, "b", account="b")
+    web.fails_after = fails_after
+    shop.begin()
+    record = shop.record
+    shop.do(c.Admit, name=record.name, index=record.index, wave=1, account="shop/a", restart_stage=stage)
+    shop.until(lambda: web.with_value)
+    shop.do(c.RaiseLevel, level=LOWEST_WRITABLE, release=RELEASES[LOWEST_WRITABLE])
+    assert shop.finish().startswith(outcome) and len(other.with_value) == (3 if outcome == "passed" else 0)

@@ -7,10 +7,12 @@ import pytest
 from msgspec.structs import replace
 
 from raftsafe.model.api.answers import blamed_namespace
+from raftsafe.model.levels import LOWEST_WRITABLE, Level
 from raftsafe.node.canaries.driver import FIRST_REPORT_DELAY_SECONDS
 from raftsafe.node.canaries.progress import NO_POD_SECONDS, POD_GONE_SECONDS, PROGRESS_TIMEOUT_SECONDS
 from raftsafe.node.store import commands as c
 from raftsafe.node.store.canary import MAX_PODS
+from raftsafe.node.store.levels import RELEASES
 from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 from raftsafe.sidecar.wire import messages as m
 
@@ -169,17 +171,23 @@ def test_a_pod_that_is_pinned_by_a_sidecar_at_another_node_is_not_chosen(world, 
     assert end(world) == "passed" and untried(caplog) and world.store.get(NAME).version == 2
 
 
-def test_untried_version_is_only_logged_below_level_5(caplog):
-    world = World(level=4)
-    world.pods = {}
-    world.put(b"one")
-    world.put(b"two", canary=True)
-    assert end(world) == "passed" and untried(caplog) and world.record.mark == ""
-
-
 def test_canary_without_a_fallback_still_runs_its_waves(world, caplog):
     begin(world)
     world.do(c.Delete, name=NAME)
     world.put(b"three", canary=True)
     assert world.record.former().deleted
     assert end(world) == "passed" and not untried(caplog) and having(world, 3) == len(world.pods)
+
+
+@pytest.mark.parametrize("level", range(Level.CANARIES, LOWEST_WRITABLE))
+def test_canary_of_a_lower_level_waits_for_the_rise_and_then_passes(level):
+    world = World(level)
+    world.put(b"one")
+    world.put(b"two", canary=True)
+    world.do(c.Admit, name=world.record.name, index=world.record.index, wave=1, pod="shop/web-0")
+    index = world.store.index
+    for _ in range(5):
+        world.step(600)
+    assert world.store.index == index
+    world.do(c.RaiseLevel, level=LOWEST_WRITABLE, release=RELEASES[LOWEST_WRITABLE])
+    assert end(world) == "passed"

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftsafe.model.api.answers import blamed_namespace
-from raftsafe.model.levels import Level
+from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.node.canaries.health import Listing
 from raftsafe.node.canaries.hold_facts import Holds
 from raftsafe.node.canaries.recipients import TrialPods
@@ -27,8 +27,8 @@ from .world import NAME
 class Team:
     """A web server, a worker that would otherwise go before it, and a pod that rereads its file."""
 
-    def __init__(self, replicas: int = 3, level: int = Level.AUTHORS, **web: Any) -> None:
-        self.shop = Shop(level)
+    def __init__(self, replicas: int = 3, **web: Any) -> None:
+        self.shop = Shop(LOWEST_WRITABLE)
         self.web = Web(self.shop, replicas, **web)
         self.worker = Workload(self.shop, "mailer", 2)
         self.reloader = self.shop.create("cache-0", "default", restart=False).start()
@@ -98,9 +98,8 @@ def test_a_second_write_waits_for_a_held_pod_of_its_own(replicas: int, stage: st
     assert version not in team.reloader.versions
 
 
-@pytest.mark.parametrize("level", [Level.PAUSES, Level.AUTHORS])
-def test_a_second_write_does_not_take_over_a_wave_that_began_without_a_held_pod(level: int) -> None:
-    team = Team(level=level, paused=True)
+def test_a_second_write_does_not_take_over_a_wave_that_began_without_a_held_pod() -> None:
+    team = Team(paused=True)
     team.shop.begin()
     team.shop.until(lambda: 2 in team.reloader.versions)
     team.web.spec["paused"] = False
@@ -109,7 +108,7 @@ def test_a_second_write_does_not_take_over_a_wave_that_began_without_a_held_pod(
     team.shop.put(b"three", canary=True)
     version = team.shop.record.version
     team.shop.run(10)
-    assert (version in team.reloader.versions) == (level < Level.AUTHORS)
+    assert version not in team.reloader.versions
 
 
 def test_a_second_write_takes_over_the_wave_if_no_workload_holds() -> None:
@@ -270,9 +269,7 @@ def test_a_restart_that_never_comes_undoes_the_value() -> None:
     assert not team.has_spread
 
 
-@pytest.mark.parametrize(
-    "setup", [{"strategy": {"type": "Recreate"}}, {"kind": "StatefulSet"}, {"level": Level.PAUSES}]
-)
+@pytest.mark.parametrize("setup", [{"strategy": {"type": "Recreate"}}, {"kind": "StatefulSet"}])
 def test_an_only_pod_that_cannot_be_kept_does_not_go_first(setup: dict[str, Any]) -> None:
     team = Team(1, **setup)
     team.shop.begin()
@@ -296,7 +293,6 @@ def test_a_rotation_begins_with_the_held_pod_if_it_changes_the_current_value(
         by_node={"safe-0": report},
         listing=listing,
         now=0.0,
-        may_restart=True,
         replicas={},
         holds=Holds(can_hold=True),
     )

@@ -221,7 +221,7 @@ def test_a_promotion_knows_that_a_pod_has_tried_the_value(restarts: bool) -> Non
     Workload(shop, "web") if restarts else reloading(shop, "web", 3)
     shop.begin(pause=True)
     shop.run(60)
-    assert not promotion(shop.record, {"rid": bytes(16), "t": 1, "actor": ""}, None, shop.store.level).untried
+    assert not promotion(shop.record, {"rid": bytes(16), "t": 1, "actor": ""}, None).untried
 
 
 def test_one_teams_pauses_hold_up_no_other_team() -> None:
@@ -274,8 +274,8 @@ def test_no_workload_has_it_in_two_pods_whatever_happens(seed: int) -> None:
     assert resume(shop) == "passed"
 
 
-def two_that_reload(kind: str = "ReplicaSet", replicas: int = 2, level: int = Level.AUTHORS) -> Shop:
-    shop = Shop(level)
+def two_that_reload(kind: str = "ReplicaSet", replicas: int = 2) -> Shop:
+    shop = Shop(Level.AUTHORS)
     reloading(shop, "web", replicas, kind)
     reloading(shop, "worker", replicas, kind)
     shop.begin(pause=True)
@@ -295,13 +295,6 @@ def test_each_workload_that_reloads_has_a_pod_to_check(replicas: int) -> None:
     assert workloads_with_value(shop) == ["web", "worker"]
     assert pods == sorted(pod.name for pod in holders(shop))
     assert resume(shop) == "passed"
-
-
-def test_below_its_level_the_store_names_the_workload_that_gets_no_pod() -> None:
-    shop = two_that_reload(level=Level.PAUSES)
-    (pod,) = until_offered(shop)
-    workloads = shop.drivers[shop.leader].pause(shop.record).workloads
-    assert [each.pod for each in workloads] == [f"shop/{pod}", ""]
 
 
 @pytest.mark.slow

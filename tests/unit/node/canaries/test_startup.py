@@ -1,18 +1,20 @@
 """Canaries of applications that read a secret only at startup."""
 
+import dataclasses
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
-from raftsafe.model.levels import Level
 from raftsafe.node.canaries.health import MIN_STARTUP_SECONDS, Listing
+from raftsafe.node.canaries.hold_facts import Holds
 from raftsafe.node.canaries.progress import NO_POD_SECONDS, PROGRESS_TIMEOUT_SECONDS, Admission
 from raftsafe.node.canaries.recipients import TrialPods
 from raftsafe.node.canaries.report import build_report
-from raftsafe.node.canaries.startup import STALLED_SECONDS
+from raftsafe.node.canaries.seen import Seen
 from raftsafe.node.canaries.trial import Trial
+from raftsafe.node.canaries.updates import STALLED_SECONDS
 from raftsafe.node.kube.census import Census
 from raftsafe.node.store.canary import OVER
 from raftsafe.node.store.records import Record
@@ -44,9 +46,9 @@ def test_crash_of_an_old_pod_undoes_nothing() -> None:
     assert cluster.outcome == "running"
 
 
-@pytest.mark.parametrize("obstacle", ["permission", "older sidecar", "no workload", "Job", "level"])
+@pytest.mark.parametrize("obstacle", ["permission", "older sidecar", "no workload", "Job"])
 def test_value_is_untried_if_no_pod_can_be_restarted_with_it(obstacle: str) -> None:
-    cluster = Cluster(Level.APPLICATIONS - 1) if obstacle == "level" else Cluster()
+    cluster = Cluster()
     cluster.restarts_allowed = obstacle != "permission"
     kind = {"no workload": "", "Job": "Job"}.get(obstacle, "ReplicaSet")
     cluster.create("web-0", kind=kind).start(tries=obstacle != "older sidecar")
@@ -193,9 +195,12 @@ def test_rotation_step_is_tried_at_startup_if_it_changes_the_current_value(
     listing = Listing([Census(None, "", None)._parse_pod(cluster.listed[0].object)], 0.0, "", (("shop", True),))
     record = replace(make_record(contents="step"), rotation=Rotation(rotated_ms=1, step=step))
     heard, trial = {"safe-0": build_report(record, [], held=TrialPods(candidates=("shop/web",)))}, Trial()
-    assert trial.decide(record, heard, listing, 0.0, restarts=True) is None
-    admission = trial.decide(record, heard, listing, NO_POD_SECONDS, restarts=True)
-    assert admission == (Admission(1, account=expected) if expected else Admission(OVER, untried=True))
+    seen = Seen(record=record, by_node=heard, listing=listing, now=0.0, holds=Holds())
+    assert trial.next_step(seen) is None
+    admission = trial.next_step(dataclasses.replace(seen, now=NO_POD_SECONDS))
+    assert admission == (
+        Admission(1, account=expected, restart_stage="first") if expected else Admission(OVER, untried=True)
+    )
 
 
 PAUSED = {"paused": True}

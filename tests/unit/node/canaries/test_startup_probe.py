@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from raftsafe.node.rotations import pod_status
+from raftsafe.model.kube.pod import decode
+from raftsafe.node.kube import health
 
 CREATED, STARTED, ENDED = (f"2026-01-01T00:00:{second}Z" for second in (10, 12, 30))
 
@@ -18,13 +19,14 @@ def last_crash(code: int = 137, reason: str = "Error", probe: str = "startupProb
         "lastState": {"terminated": ended},
     }
     conditions = [{"type": "Ready", "status": "False", "lastTransitionTime": unready}]
-    status = pod_status.parse(
+    pod = decode(
         {
             "metadata": {},
             "spec": {"containers": [{"name": "web", probe: {"exec": {"command": ["check"]}}}]},
             "status": {"phase": "Running", "conditions": conditions, "containerStatuses": [state]},
         }
     )
+    status = health.of(pod, health.probe_times(pod))
     assert status is not None
     return status.last_crash
 

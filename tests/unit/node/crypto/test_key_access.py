@@ -1,6 +1,7 @@
 """The import contracts that limit which modules can decrypt values or hold keys."""
 
 import ast
+import os
 import re
 import shutil
 import subprocess
@@ -22,12 +23,17 @@ def test_contracts_fail_when_an_unlisted_module_imports_the_decryptor_or_the_key
     contracts = ["--contract=decryption", "--contract=keys", "--contract=sealing"]
     command = [Path(sys.executable).with_name("lint-imports"), "--no-cache", *contracts]
 
+    # The copies must come before the installed package.
+    roots = os.pathsep.join(str(tmp_path / root) for root in ("node", "sidecar", "statefulset"))
+
     def lint():
-        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+        return subprocess.run(
+            command, cwd=tmp_path, env=os.environ | {"PYTHONPATH": roots}, capture_output=True, text=True, check=False
+        )
 
     assert lint().returncode == 0
-    (tmp_path / "node/api/unlisted.py").write_text(
-        "import raftsafe.node.crypto.decryptor\nimport raftsafe.node.crypto.keyring\nimport raftsafe.node.crypto.sealing\n"
+    (tmp_path / "node/raftsafe/node/api/unlisted.py").write_text(
+        "".join(f"import raftsafe.node.crypto.{name}\n" for name in ("decryptor", "keyring", "sealing"))
     )
     result = lint()
     assert result.returncode == 1
@@ -41,7 +47,7 @@ def test_only_modules_in_the_contract_call_a_decrypting_method():
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["importlinter"]["contracts"]
     [allowed] = [contract["allowed_importers"] for contract in contracts if contract.get("id") == "decryption"]
     callers = {
-        ".".join(path.relative_to(ROOT).with_suffix("").parts)
+        ".".join(path.relative_to(ROOT / "node").with_suffix("").parts)
         for path in (ROOT / "node").rglob("*.py")
         if path.parent != ROOT / "node/raftsafe/node/crypto" and _calls_decrypting_method(path.read_text("utf-8"))
     }

@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 
+from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.node.crypto.keyring import Keyring
 from raftsafe.node.crypto.rootkey import RootKey
 from raftsafe.node.duties.leader_duties import LeaderDuties
@@ -19,18 +20,22 @@ class FirstLeader:
         self.time, self.connected = 1000.0, []
         self._levels = MemberLevels("safe-2", NEWEST, 3600, self.time)
         clock = SimpleNamespace(now=lambda: self.time, wall_ms=lambda: 1, token=bytes)
-        store = SimpleNamespace(keys={}, level=1)
+        self.store = store = SimpleNamespace(keys={}, level=1, quotas={})
         self.due = LeaderDuties(
             self, store, None, Keyring(RootKey(bytes(32)), "test").new_key, clock, "safe-2", {}
         )._next_command
 
-    def reaches(self, name):
+    def reaches(self, name, reads=NEWEST):
         self.connected.append(name)
-        self._levels.greeted(name, {"reads": NEWEST}, self.time)
+        self._levels.greeted(name, {"reads": reads}, self.time)
 
     def next_level(self, *, unwritten):
         level = self._levels.shared(NAMES, [*self.connected, "safe-2"])
-        return level if level > 1 else None
+        return level if level > self.store.level else None
+
+    def lowest_level(self):
+        present = [*self.connected, "safe-2"]
+        return self._levels.shared(present, present)
 
     def status(self):
         return SimpleNamespace(name="safe-2", voters=NAMES, learners=(), connected=tuple(self.connected))
@@ -51,6 +56,16 @@ def test_new_store_accepts_writes_despite_an_absent_member():
     leader.reaches("safe-0")
     leader.due()
     leader.time += 61
+    assert leader.due().level == LOWEST_WRITABLE
+    leader.store.level = LOWEST_WRITABLE
+    assert isinstance(leader.due(), commands.AddKey)
+
+
+def test_new_store_does_not_rise_beyond_a_connected_member():
+    leader = FirstLeader()
+    leader.reaches("safe-0", reads=LOWEST_WRITABLE - 1)
+    leader.due()
+    leader.time += 61
     assert isinstance(leader.due(), commands.AddKey)
 
 
@@ -63,5 +78,5 @@ def test_the_installed_default_follows_the_settings():
 
     assert due(secrets=5) is None
     assert due(bytes=9).limits == (("", "secrets", None), ("", "bytes", 9))
-    store.level = 5
+    store.level = LOWEST_WRITABLE - 1
     assert due(bytes=9) is None

@@ -9,7 +9,7 @@ import shutil
 from pathlib import Path
 from types import SimpleNamespace
 
-from raftsafe.model.levels import Level
+from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.node.crypto import encrypted_identity, identity, rings
 from raftsafe.node.crypto.encrypted_identity import WrappedKey
 from raftsafe.node.crypto.primitives import Aead
@@ -130,7 +130,7 @@ def new_identity(folder: Path) -> rings.Rings:
 class Rig:
     """Also the nodes' clock and store. `nodes`: those that run. `crash_in`: steps until the node at work crashes."""
 
-    level, members = Level.KMS, ("safe-0", "safe-1", "safe-2")
+    level, members = LOWEST_WRITABLE, ("safe-0", "safe-1", "safe-2")
 
     def __init__(self, first: rings.Rings) -> None:
         self.cluster, self.kms, self.time, self.audit = Cluster(), MemoryKms(), 0.0, []

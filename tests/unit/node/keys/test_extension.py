@@ -9,15 +9,16 @@ from typing import Any
 
 import pytest
 
-from raftsafe.model.levels import Level
 from raftsafe.node.base.clock import SystemClock
 from raftsafe.node.crypto import rings
 from raftsafe.node.crypto.certs import client_context, new_authority
 from raftsafe.node.crypto.identity import create_identity, load
+from raftsafe.node.crypto.keyring import Keyring
 from raftsafe.node.crypto.rings import PEER_CA, ROOT, SERVER_CA
 from raftsafe.node.keys.identity_keeper import IdentityKeeper
 from raftsafe.node.keys.node_keys import FolderKeeper, NodeKeys
 from raftsafe.node.keys.rotator import KeyRotator
+from raftsafe.node.store.store import Store
 
 from ..crypto.handshakes import handshake
 from .place import AUDIT, MARK, SECRET, Place
@@ -38,7 +39,14 @@ def aged(folder: Path, days_left: int) -> NodeKeys:
 
 def rotator(keys: NodeKeys, keeper: Any) -> KeyRotator:
     """Of a node that has no quorum, and so has applied nothing."""
-    others: Any = None, SimpleNamespace(level=Level.FIRST), None, None
+    raft = SimpleNamespace(
+        leading=False,
+        erased=0,
+        announce=lambda **parts: None,
+        announcements=dict,
+        status=lambda: SimpleNamespace(name="safe-0", voters=("safe-0",), learners=(), connected=()),
+    )
+    others: Any = raft, Store(), None, Keyring(keys.root, "test")
     return KeyRotator(keys, keeper, *others, CLOCK, "safe-0", 3600.0)
 
 

@@ -280,7 +280,6 @@ async def test_one_plugin_with_another_key_does_not_take_over(rig):
         (lambda rig: setattr(rig.nodes["safe-2"], "backend", MemoryKms()), "safe-2 cannot decrypt what the plugin of"),
         (lambda rig: setattr(rig.kms, "away", True), "safe-0: the KMS plugin is away"),
         (lambda rig: rig.nodes.pop("safe-1"), "safe-1 is not connected"),
-        (lambda rig: setattr(rig, "level", 6), "it needs level 7, and the store is at level 6"),
         (lambda rig: without_plugin(rig, "safe-0"), "safe-0 has no KMS plugin"),
         (lambda rig: without_plugin(rig, "safe-2"), "safe-2 has not reported a KMS plugin"),
     ],

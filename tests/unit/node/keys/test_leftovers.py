@@ -5,7 +5,6 @@ from raftsafe.node.keys.key_status import data_key_leftovers, identity_key_lefto
 MEMBERS = {
     "done": {"keys": 4, "stored": 4, "erased": 90},
     "at-work": {"keys": 4, "stored": 3, "erased": 89},
-    "old": {"keys": 4, "files": 4},
     "silent": {},
     "away": {},
 }
@@ -16,7 +15,6 @@ def test_data_key_counts_as_erased_only_on_members_that_announce_it():
     assert data_key_leftovers(MEMBERS, CONNECTED, 90) == [
         ("at-work has not erased it from its volume yet", True),
         ("away is not connected", False),
-        ("old runs a version before 0.3.0, which keeps it in its log until the node is upgraded", False),
         ("silent has not erased it from its volume yet", True),
     ]
 

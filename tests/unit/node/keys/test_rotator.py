@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from raftsafe.model.errors import Rejected, Retry
-from raftsafe.model.levels import Level
+from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.node.audit.audit_log import NodeAudit
 from raftsafe.node.base.clock import SystemClock
 from raftsafe.node.crypto.identity import create_identity, load
@@ -29,7 +29,7 @@ def rotated(folder: Path, clock: Any) -> KeyRotator:
     """Of a store whose peer CA came into use at the time 0."""
     create_identity(folder / "identity", "test")
     rings = load(folder / "identity").with_next_key(PEER_CA, 0).with_next_key_current(PEER_CA, 0)
-    raft, store = SimpleNamespace(announcements=dict), SimpleNamespace(level=Level.KEY_ROTATION)
+    raft, store = SimpleNamespace(announcements=dict), SimpleNamespace(level=NEWEST)
     keeper: Any = SimpleNamespace(load_newer=lambda: asyncio.sleep(0))
     keys: Any = SimpleNamespace(rings=rings)
     others: Any = raft, store, None, SimpleNamespace(live=dict), clock
@@ -79,3 +79,12 @@ async def test_reencryption_whose_last_answer_is_lost_is_audited_once(caplog: py
     await rotator._count_remaining()
     lines = [json.loads(record.message) for record in caplog.records if record.name == "audit"]
     assert [(line["event"], line["key_id"], line["old_key_ids"]) for line in lines] == [("keys.resealed", "2", ["1"])]
+
+
+async def test_keys_do_not_change_below_the_lowest_writable_level(tmp_path: Path) -> None:
+    rotator = rotated(tmp_path, SimpleNamespace(wall_ms=lambda: 7_200_000, now=lambda: 0.0))
+    rotator._store.level = LOWEST_WRITABLE - 1
+    with pytest.raises(Retry, match="accepts no changes"):
+        await rotator.begin(PEER_CA)
+    with pytest.raises(Retry, match="accepts no changes"):
+        await rotator.retire(PEER_CA, 1.0)

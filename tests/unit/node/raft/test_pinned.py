@@ -87,7 +87,7 @@ async def main():
         await trio.start_all()
         leader = await trio.leader()
         for node in trio.nodes.values():
-            await node.propose(raftsafe.node.settings.name.encode(), 5.0)
+            await node.propose(node.settings.name.encode(), 5.0)
         leader.core.compaction.request()
         leader.kick()
         await trio.eventually(lambda: leader.disk.snapshots.latest() is not None)

@@ -12,9 +12,12 @@ from msgspec.structs import replace
 
 from raftsafe.dev import reviews
 from raftsafe.model.attributes import KEPT, NONE
+from raftsafe.model.levels import LOWEST_WRITABLE, Level
 from raftsafe.node.kube import census
 from raftsafe.node.rotations import driver
+from raftsafe.node.rotations.turns import MAX_TRACKED_STEPS
 from raftsafe.node.store import commands as c
+from raftsafe.node.store.levels import RELEASES
 from raftsafe.node.store.rotation import Rotation
 from raftsafe.node.writes.generated.steps import next_step
 
@@ -166,7 +169,7 @@ async def test_step_whose_answer_is_lost_is_audited(world, caplog):
 
 
 async def test_stuck_rotations_do_not_block_others(world):
-    for number in range(driver.MAX_TRACKED_STEPS + 8):
+    for number in range(MAX_TRACKED_STEPS + 8):
         world.start(f"shop/a{number}")
     world.start()
     world.exists("silent")
@@ -263,3 +266,18 @@ async def test_only_a_step_that_a_schedule_begins_has_it_as_its_author(world, fi
     await world.run(12, 3600)
     _, *steps = (*world.record.history, world.record)
     assert [step.author for step in steps] == [first, "rotation:", "rotation:"]
+
+
+@pytest.mark.parametrize("level", range(Level.SECRET_ROTATION, LOWEST_WRITABLE))
+async def test_rotation_of_a_lower_level_waits_for_the_rise_and_then_ends(level):
+    world = World(level)
+    world.start()
+    world.reports("web-1")
+    index = world.store.index
+    await world.run(seconds=DAY)
+    assert world.store.index == index
+    world.do(c.RaiseLevel(**world.origin(), level=LOWEST_WRITABLE, release=RELEASES[LOWEST_WRITABLE]))
+    assert (await world.run()).step == "previous"
+    world.reports("web-1")
+    assert (await world.run()).confirmed_ms
+    assert (await world.run(1, 3600)).step == ""

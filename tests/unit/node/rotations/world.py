@@ -37,11 +37,11 @@ VERIFY = {"SAFE_VERIFY": "http GET http://127.0.0.1:8080/"}
 class World:
     """`listed`: what the API server has. `streams`: pod -> its node and its number there."""
 
-    def __init__(self):
+    def __init__(self, level=NEWEST):
         self.time, self.store, self.keyring = 1_800_000_000.0, Store(), Keyring(RootKey(bytes(32)), "test")
         self.leader, self.away, self.announced = NODES[0], set(), {node: {} for node in NODES}
         self.listed, self.status, self.lists, self.streams = {}, 200, 0, {}
-        self.do(c.RaiseLevel(**self.origin(), level=NEWEST, release=RELEASES[NEWEST]))
+        self.do(c.RaiseLevel(**self.origin(), level=level, release=RELEASES[level]))
         self.do(c.AddKey(**self.origin(), generation=1, wrapped=self.keyring.new_key(1)))
         self.keyring.absorb(self.store.keys)
         self.hubs = {node: Hub(self.store, self.keyring, node) for node in NODES}

@@ -5,14 +5,13 @@ import pytest
 from msgspec.structs import replace
 
 from raftsafe.model.attributes import NONE
-from raftsafe.model.errors import Fatal, Rejected, Retry
+from raftsafe.model.errors import Fatal, Retry
 from raftsafe.model.levels import Level
 from raftsafe.node.api import views
 from raftsafe.node.store import commands as c
 from raftsafe.node.store.canary import OVER, WAVES
 from raftsafe.node.store.command_bytes import decode, encode
 from raftsafe.node.store.levels import NEWEST
-from raftsafe.node.store.proposing import check_unmarked
 from raftsafe.node.store.records import Access
 from raftsafe.node.store.store import Store
 
@@ -150,21 +149,6 @@ def test_store_below_level_5_refuses_the_fields_of_level_5(log):
         with pytest.raises(Retry):
             encode(command, 4)
         assert decode(encode(command, Level.MARKS)) == command
-
-
-@pytest.mark.level(Level.CANARIES)
-def test_change_that_level_4_applies_incorrectly_is_not_proposed(log):
-    begin(log)
-    check_unmarked(log.store.get, log.put(canary=True))
-    with pytest.raises(Rejected, match="before it begins"):
-        check_unmarked(log.store.get, log.make(c.PatchMeta, not_before_ms=10_000))
-    admit(log, WAVES)
-    with pytest.raises(Retry, match="last wave"):
-        check_unmarked(log.store.get, log.put(canary=True))
-    log.do(log.make(c.Delete))
-    with pytest.raises(Retry, match="level 5"):
-        check_unmarked(log.store.get, log.put(canary=True))
-    check_unmarked(log.store.get, log.put())
 
 
 def test_dry_run_accumulates_usage_and_changes_nothing(make_log):

@@ -15,7 +15,7 @@ from raftsafe.node.store.store import Store
 
 @pytest.fixture(params=[Level.FIRST, NEWEST])
 def store_level(request: pytest.FixtureRequest) -> int:
-    """These tests also run at the first level, where a store stays during an upgrade from 0.1.0."""
+    """These tests also run at the first level, whose log entries must still replay."""
     return request.param
 
 

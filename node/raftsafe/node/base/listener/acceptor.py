@@ -24,7 +24,7 @@ from typing import ClassVar, Final
 from raftsafe.node.base.listener.waiting_room import WaitingRoom
 from raftsafe.node.base.ticks import until_tick
 
-log = logging.getLogger("node.door.acceptor")  # the word in log lines since 0.1.0
+log = logging.getLogger("node.door.acceptor")  # users search logs for this name
 
 BACKLOG: Final = 4096
 """How many connections the kernel queues. It is capped by net.core.somaxconn, which is 4096 since Linux 5.4."""
