@@ -46,10 +46,11 @@ def without_restored_files(pod: Pod) -> Pod:
     is_filled = any(container["name"] in _RESTORE_HELPERS and pods.memory_mounts(container) for container in inits)
     if not is_filled or any(container["name"] == _CLEANUP for container in inits):
         return pod
+    arguments = [f"{VOLUME_PATH}/..cleaned-$(POD_UID)", *_SIDECAR_DIRECTORIES]
     cleanup = {
         "name": _CLEANUP,
         **{key: sidecar[key] for key in ("image", "imagePullPolicy", "resources", "securityContext") if key in sidecar},
-        "command": ["python3", "-c", _CLEANUP_SCRIPT, f"{VOLUME_PATH}/..cleaned-$(POD_UID)", *_SIDECAR_DIRECTORIES],
+        "command": ["python3", "-P", "-c", _CLEANUP_SCRIPT, *arguments],
         "env": [{"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}],
         "volumeMounts": pods.memory_mounts(sidecar),
     }

@@ -90,6 +90,15 @@ def test_only_restored_memory_volumes_are_cleaned_and_before_the_sidecar_starts(
     assert "patch" not in ask(velero.restored(original, ("work",)))
 
 
+def test_cleanup_imports_nothing_from_its_working_directory(tmp_path):
+    created = injected(velero.restored(injected(web({})), ("raftsafe",)))
+    _, *words = container(created, "raftsafe-cleanup")["command"]
+    (tmp_path / "volume").mkdir()
+    (tmp_path / "shutil.py").write_text("raise SystemExit(7)")
+    arguments = [word.replace("/run/raftsafe", str(tmp_path)) for word in words]
+    assert subprocess.run([sys.executable, *arguments], cwd=tmp_path, env={}, check=False).returncode == 0
+
+
 def test_restored_files_are_deleted_once_in_each_pod(tmp_path):
     created = injected(velero.restored(injected(web(replacing("db"))), ("raftsafe", "raftsafe-replaced")))
     _, *words = container(created, "raftsafe-cleanup")["command"]
