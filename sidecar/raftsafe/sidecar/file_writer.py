@@ -23,7 +23,6 @@ from raftsafe.sidecar.settings.environment import Settings
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names, reasons
 lazy from raftsafe.sidecar.files.mounted import MountedDirectories
-lazy from raftsafe.sidecar.files.plain_view import PlainView
 lazy from raftsafe.sidecar.hold.run import Hold
 lazy from raftsafe.sidecar.notify.run import Notifier
 lazy from raftsafe.sidecar.render.crashes import Crashes
@@ -71,8 +70,6 @@ def _create_view(settings: Settings) -> View | None:
         return MountedDirectories(
             settings.target, settings.replaced, settings.file_group, settings.file_mode, settings.restricted_containers
         )
-    if settings.plain_view:
-        return PlainView(settings.target, settings.optional_files, settings.file_group)
     return None
 
 
@@ -87,7 +84,7 @@ class FileWriter:
         self.files = Generations(
             settings.target, settings.file_mode, settings.file_group, _create_view(settings), track_started
         )
-        self._renderer = Renderer(settings.render, self.files, settings.optional_files, settings.private_secrets)
+        self._renderer = Renderer(settings.render, self.files, settings.private_secrets)
         self._room = room.UNKNOWN
         """The capacity that was last reported to a node."""
         self._rendering: asyncio.Task[None] | None = None
@@ -295,7 +292,7 @@ class FileWriter:
 
     def _changed_files(self, plan: RenderPlan) -> set[str]:
         """Return the paths of the rendered files that the plan changes, or whose new content is unknown."""
-        unknown = plan.failures.keys() | (plan.dropped.keys() - plan.optional)
+        unknown = plan.failures.keys() | plan.dropped.keys()
         return unknown | self.files.differing_files(plan.rendered)
 
     def _needs_notification(self, update: FilesUpdate, own_namespace: str, plan: RenderPlan) -> bool:
@@ -322,7 +319,7 @@ class FileWriter:
         if changed and same_rules and not has_new_value and all(map(self._room.is_foreign, changed)):
             return False
         # Without `env` or `render`, any secret may be in use. With them, the secrets that they name are.
-        if not in_use.required_rules(settings) or changed & in_use.named_secrets(settings, own_namespace):
+        if not settings.render or changed & in_use.named_secrets(settings, own_namespace):
             return True
         # Otherwise, restart only if a rendered file has changed.
         return not self.files.has_rendered_files(plan.rendered)

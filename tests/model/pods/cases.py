@@ -201,7 +201,7 @@ def case(seed):
     inject = maybe(0.6, ["true", "true", "true", "True", "1", "false"])
     files = dict(dice.sample(VAULT_FILES, dice.randrange(4))) if inject else {}
     if inject in ("True", "1") and dice.random() < 0.3:  # left over from Vault, and unknown here
-        files["old"] = dice.choice(["shop/gone", "database/creds/team/app"])
+        files["old"] = "database/creds/team/app"
     return Case(
         mode=maybe(0.4, ["native", "init", "classic"]),
         job=dice.random() < 0.1,

@@ -53,10 +53,7 @@ class Oracle:
     def __init__(self, case, always_json=False):
         self.case, self.always_json = case, always_json
         self.loose = case.inject in ("True", "1")
-        unknown = "database/creds/team/app" in case.files.values()
-        excluded = case.only_web and "side" in case.env
-        self.ignored = self.loose and (unknown or excluded)
-        self.vault = (case.inject == "true" or self.loose) and not self.ignored
+        self.vault = case.inject == "true" or self.loose
         self.files = case.files if self.vault else {}
         self.mode = case.mode or ("init" if (case.inject, case.once) == ("true", "true") else "native")
 
@@ -65,7 +62,7 @@ class Oracle:
         named = container == "web" or not self.case.only_web
         if not self.vault:
             return [OURS]
-        return [VAULTS] * named + [OURS] * (self.loose and (named or not self.case.env))
+        return [VAULTS] * named
 
     def causes(self):
         """Return the reasons why the pod can never start. A denial must contain one of them."""
@@ -79,22 +76,21 @@ class Oracle:
             "no container side": "side" in case.env and not self.places("side"),
             case.template.path: FILE in case.rules and not case.template.works,
             "raftsafe.io/render": any(rule.gives is None for rule in case.rules),
+            "is not a valid secret name": "database/creds/team/app" in self.files.values(),
         }
-        causes = [words for words, holds in found.items() if holds]
-        # A pod that cannot start with or without Vault's annotations may be denied for what is wrong with them.
-        return causes + ["vault.hashicorp.com", "no container side"] * bool(causes and self.ignored)
+        return [words for words, holds in found.items() if holds]
 
     def listed(self):
         """Return the secrets that the pod is limited to, ignoring its rendered files. Empty means no limit."""
         case = self.case
-        names = {*map(full, case.secrets)} or (set() if self.loose else set(self.files.values()))
+        names = {*map(full, case.secrets)} or set(self.files.values())
         return names and names | {full(name) for each in case.env.values() for name in each}
 
     def secrets(self):
         case, names = self.case, self.listed()
         for rule in case.rules:
             names = names and names | {*map(full, rule.secrets), *rule.reads}
-        if names and not case.rules and not self.loose:
+        if names and not case.rules:
             names |= set(self.files.values())
         return sorted(names or GRANTED)
 
@@ -105,7 +101,6 @@ class Oracle:
     def vault_files(self):
         """(path -> (format, content) of those that are written, paths that a warning has to name instead)."""
         case, written, warned = self.case, {}, []
-        optional = self.loose or case.rules
         # What the pod has without Vault's files.
         kept = {*map(full, case.secrets)} or set(self.files.values())
         kept |= {full(name) for each in case.env.values() for name in each}
@@ -113,7 +108,7 @@ class Oracle:
             other = next((rule for rule in case.rules if meet(rule.path, path)), None)
             if other and other.path == path and name in map(full, other.secrets):
                 continue
-            unlisted = optional and self.listed() and name not in self.listed()
+            unlisted = case.rules and self.listed() and name not in self.listed()
             if other or unlisted or (case.rules and f"shop/{path}" in kept):
                 warned.append(path)
             elif name not in GRANTED:
@@ -124,7 +119,7 @@ class Oracle:
                 written[path] = "text", "".join(f"{field}: {text}\n" for field, text in GRANTED[name].items())
         return written, warned
 
-    def folder(self, place):
+    def folder(self):
         """Return (format, content) for the path of each expected file."""
         found = {}
         for rule in self.case.rules:
@@ -132,7 +127,7 @@ class Oracle:
             found[rule.path] = rule.format, {"json": tree, "env": variables(tree)}.get(rule.format, rule.gives)
         own = {path: ("text", text) for name in self.secrets() for path, text in own_files(name).items()}
         theirs = self.vault_files()[0]
-        for layer in (theirs, own) if place == VAULTS else (own, theirs):  # the first has precedence
+        for layer in (theirs, own):  # the first has precedence
             found |= {path: each for path, each in layer.items() if not any(meet(path, other) for other in found)}
         return found
 
@@ -156,8 +151,7 @@ class Oracle:
             "shareProcessNamespace": stays and case.notify.startswith("signal") and not case.shared,
             case.pid.path if case.pid else "": stays and case.pid and not case.pid.works,
             "$(PASSWORD)": "$(PASSWORD)" in case.argument and self.variables("web"),
-            "agent-inject is not spelled": self.loose and self.vault,
-            "Vault's annotations are ignored": self.ignored,
+            "agent-inject counts as": self.loose,
             "agent-pre-populate-only": self.vault and case.once in ("true", "True") and stays and not (case.mode and (self.loose or case.once == "True")),
             "has no access to shop/gone": self.listed() and any("'gone'" in rule.template for rule in case.rules),
         }  # fmt: skip

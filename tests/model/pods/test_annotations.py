@@ -55,7 +55,7 @@ def check(seed, root):
 def check_files(oracle, started):
     for name in ("web", "side"):
         for place in (OURS, VAULTS):
-            expected = oracle.folder(place) if place in oracle.places(name) else {}
+            expected = oracle.folder() if place in oracle.places(name) else {}
             found = started[name].files(place)
             assert found.keys() == expected.keys(), (name, place)
             assert {path: (kind, parsed(kind, found[path])) for path, (kind, _) in expected.items()} == expected

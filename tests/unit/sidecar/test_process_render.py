@@ -416,17 +416,12 @@ async def test_warnings_are_logged_and_keep_no_pod_from_starting(rig):
     rules = [
         {"path": "app.env", "format": "env", "secrets": ["odbc"]},
         {"path": "flag", "format": "template", "template": "{{ true|json }}"},
-        {"path": "left-over", "format": "json", "secrets": ["absent"]},
     ]
-    process = await rig.start("init", SAFE_RENDER=json.dumps(rules), SAFE_OPTIONAL_FILES="left-over")
+    process = await rig.start("init", SAFE_RENDER=json.dumps(rules))
     log = (await process.communicate())[1]
     assert process.returncode == 0 and CANARY not in log
     assert (value(rig, "app.env"), value(rig, "flag")) == (b"PWD=%s\nUID=%s\n" % (CANARY, CANARY), b"true")
-    for words in (
-        b"app.env: UID is a shell variable",
-        b"left-over: shop/absent is not in place",
-    ):
-        assert log.count(b"warning: " + words) == 1
+    assert log.count(b"warning: app.env: UID is a shell variable") == 1
     assert not last_receipt(node).error and not rig.status()["unwell"]
 
 

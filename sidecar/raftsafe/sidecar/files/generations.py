@@ -56,7 +56,7 @@ class RenderedFile:
 
 
 class View(Protocol):
-    """Other directories that show the files of the current generation: see plain_view.py and mounted.py."""
+    """Other directories that show the files of the current generation: see mounted.py."""
 
     def show(self, generation: str, manifest: Manifest) -> None:
         """Show a generation that is about to become current. Raises OSError and WriteError."""

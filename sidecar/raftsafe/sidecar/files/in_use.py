@@ -65,14 +65,9 @@ def pinned_secrets(settings: Settings) -> tuple[str, ...]:
     return tuple(sorted(pinned)) if len(pinned) <= names.MAX_PINNED else names.ALL_PINNED
 
 
-def required_rules(settings: Settings) -> list[RenderRule]:
-    """Return the rules of the rendered files that a new pod waits for, including the files for variables."""
-    return [rule for rule in settings.render if rule.path not in settings.optional_files]
-
-
 def named_secrets(settings: Settings, own_namespace: str) -> frozenset[str]:
     """Return the secrets that the pod's annotations and required references name. A new pod waits for each of them."""
-    rendered = (name for rule in required_rules(settings) for name in rule.secrets)
+    rendered = (name for rule in settings.render for name in rule.secrets)
     return names.qualified((*settings.secrets, *rendered), own_namespace).difference(settings.optional_secrets)
 
 
@@ -83,7 +78,7 @@ def needs_restart(
 
     `changed_files` are the paths of the rendered files, including those for variables, that the update may change.
     """
-    if not required_rules(settings):  # nothing shows what the application uses
+    if not settings.render:  # nothing shows what the application uses
         return True
     if not changed_files:
         return not is_unused_change(settings, secret, old, new, own_namespace)
@@ -117,7 +112,7 @@ def is_unused_change(settings: Settings, secret: str, old: Fields, new: Fields, 
     only the overlap fields of such a secret count as unused. A private secret has no files of its own."""
     if secret in settings.private_secrets:
         return True
-    rendered = names.qualified((name for rule in required_rules(settings) for name in rule.secrets), own_namespace)
+    rendered = names.qualified((name for rule in settings.render for name in rule.secrets), own_namespace)
     if secret in rendered:
         return _changes_only_overlap(old, new)
     # A pod that lists its secrets uses all of them. Any other pod only happens to be granted this one.
@@ -140,7 +135,7 @@ def usage(settings: Settings, files: Manifest, own_namespace: str) -> Usage:
         return Usage(omitted=omitted)
     # The secrets that the pod names, and that the current store has not delivered.
     missing = named_secrets(settings, own_namespace) - (files.secrets.keys() - files.former)
-    if any(rule.format == TEMPLATE and not rule.secrets for rule in required_rules(settings)):
+    if any(rule.format == TEMPLATE and not rule.secrets for rule in settings.render):
         missing |= files.former  # the template may need any of them, and a new pod would not get them
     if files.started is None or not pinned_names:
         return Usage(None, tuple(sorted(missing)), omitted)

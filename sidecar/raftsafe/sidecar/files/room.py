@@ -58,9 +58,7 @@ def measure(settings: Settings, namespace: str, named: frozenset[str]) -> Volume
     with contextlib.suppress(OSError):
         # A pod that gets secrets as variables also has the program that sets them in its volume.
         reserved += os.stat(f"{settings.target}/{ENV_PROGRAM}").st_size + page_bytes
-    # The plain view is a second directory tree with the same files, so it needs as many inodes again.
-    views = 2 if settings.plain_view else 1
-    inodes = volume.f_files // views - RESERVED_INODES - INODES_PER_RENDERED_FILE * len(settings.render)
+    inodes = volume.f_files - RESERVED_INODES - INODES_PER_RENDERED_FILE * len(settings.render)
     # 0 means unknown, so a volume without free space reports 1.
     return VolumeCapacity(
         namespace, named, max(1, size - reserved) if size else 0, max(1, inodes) if volume.f_files else 0

@@ -12,7 +12,6 @@ import stat
 from collections.abc import Iterator, Mapping, Set
 from typing import Any, Final
 
-from raftsafe.sidecar.settings.environment import PLAIN_VIEW
 from raftsafe.sidecar.wire import reasons
 
 DIRECTORY_MODE: Final = 0o755
@@ -156,7 +155,7 @@ STATUS_TMP: Final = "..status.json_tmp"
 
 
 def write_status(root: str, status: Mapping[str, Any]) -> None:
-    """Replace the status file, also in the plain view. Raises OSError.
+    """Replace the status file. Raises OSError.
 
     On a full volume, the old file is deleted first to free space, because a missing status is better than an outdated
     one.
@@ -172,9 +171,5 @@ def write_status(root: str, status: Mapping[str, Any]) -> None:
             raise
         discard(temporary)
         discard(path)
-        discard(f"{root}/{PLAIN_VIEW}/{STATUS}")
         write(temporary, data, 0o444)
     os.rename(temporary, path)
-    if os.path.isdir(view := f"{root}/{PLAIN_VIEW}"):
-        os.link(path, temporary)
-        os.rename(temporary, f"{view}/{STATUS}")

@@ -19,8 +19,6 @@ class RenderPlan:
     """The paths of the rendered files in the current generation."""
     removed: frozenset[str] = frozenset()
     """The secrets that the node has removed."""
-    optional: frozenset[str] = frozenset()
-    """The paths of the files that the pod can run without."""
     warnings: tuple[str, ...] = ()
     rendered: dict[str, RenderedFile] = field(default_factory=dict)
     """The files of the next generation, by path."""
@@ -60,9 +58,6 @@ class RenderPlan:
         secret.
         """
         self.rendered.pop(path, None)
-        if path in self.optional and path not in self.existing:
-            self.warnings += (f"{error}; the pod runs without {path}",)
-            return
         self.failures[path] = error
         if path in self.variables:
             self.dropped[path] = error
@@ -77,5 +72,5 @@ class RenderPlan:
 
     @property
     def allows_start(self) -> bool:
-        """Whether an application can start with these files, because each required file is at least partly written."""
-        return self.failures.keys() <= self.incomplete.keys() and self.dropped.keys() <= self.optional
+        """Whether an application can start with these files, because each file is at least partly written."""
+        return self.failures.keys() <= self.incomplete.keys() and not self.dropped

@@ -6,11 +6,10 @@ ones are read from the current files. Built-in formats are rendered at once, and
 
 A file that fails, or does not fit in the volume, keeps its content and is retried, while other files are still updated.
 If it may contain a removed secret or field, it is dropped instead, until it can be rendered. So is a file with
-variables, because a container must not start with outdated ones. An optional file that does not exist yet only causes a
-warning. A foreign secret (see foreign.py) never makes a file fail.
+variables, because a container must not start with outdated ones. A foreign secret (see foreign.py) never makes a
+file fail.
 
-If a rendered file takes a secret's own path, the secret's files move to the directory RAW. The plain view still shows
-them.
+If a rendered file takes a secret's own path, the secret's files move to the directory RAW.
 
 A pod can have 32 rendered files of up to 1 MiB each. A path can have up to four components, and the annotation can be
 128 KiB long. A file that takes a secret's own path must be rendered from that secret, or the secret's rollout never
@@ -60,19 +59,17 @@ Changes = Mapping[str, Secret | None]
 class Renderer:
     """Applies one pod's render rules to its secrets.
 
-    `optional` are the paths that the pod can run without. A `private` secret is only in the files that list it.
+    A `private` secret is only in the files that list it.
     """
 
     def __init__(
         self,
         rules: tuple[RenderRule, ...],
         files: Generations,
-        optional: Iterable[str] = (),
         private: Iterable[str] = (),
     ) -> None:
         self._rules = rules
         self._private = frozenset(private)
-        self._optional = frozenset(optional)
         self._warned: tuple[str, ...] = ()
         """The warnings of the previous plan, which are not logged again."""
         self._files = files
@@ -99,7 +96,7 @@ class Renderer:
             name for name, secret in changes.items() if secret is None
         }
         removed = frozenset({*known, *changes} - present)
-        plan = RenderPlan(frozenset(self._files.manifest.rendered), removed, self._optional)
+        plan = RenderPlan(frozenset(self._files.manifest.rendered), removed)
         plan.withdrawn = frozenset((*withdrawn, *(name for name in changes if self._removes_field(name, changes))))
         plan.variables = frozenset(rule.path for rule in self._rules if _holds_variables(rule))
         for rule in self._rules:
@@ -303,9 +300,6 @@ class Renderer:
                 continue
             own_path = entry.path.removeprefix(f"{RAW}/")
             colliding = [rule for rule in self._rules if paths_collide(rule.path, own_path)]
-            has_plain_view = self._files.view and not self._private
-            if has_plain_view and colliding and all(rule.path in self._optional for rule in colliding):
-                continue  # the plain view has its files
             if not any(rule.path == own_path and _uses_secret(rule, name, own_namespace) for rule in colliding):
                 path = colliding[0].path if colliding else own_path
                 hidden[name] = f"{name} has no file: the rendered file {path} uses its path"

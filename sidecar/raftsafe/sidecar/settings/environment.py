@@ -6,9 +6,7 @@ The files of SAFE_CA_FILE and SAFE_TOKEN_FILE are read again for each connection
 volume, because applications reach the files through symbolic links, and in the volume's root Linux lets only a link's
 owner follow it.
 
-SAFE_OPTIONAL_FILES is a list such as `db.json,mail.txt`. SAFE_PLAIN_VIEW=true adds the directory `..plain`, which shows
-each secret's own files even if an optional rendered file has the same path. SAFE_REPLACE_RESTRICTED lists the
-containers whose file of replaced variables gets the permissions of SAFE_FILE_MODE.
+SAFE_REPLACE_RESTRICTED lists the containers whose file of replaced variables gets the permissions of SAFE_FILE_MODE.
 """
 
 import socket
@@ -28,8 +26,6 @@ ALLOW_DISK: Final = "write-plaintext-to-disk"
 """The only accepted value of SAFE_ALLOW_DISK. It spells out the consequence, so that nobody sets it unawares."""
 MODES: Final = ("run", "init", "check")
 MAX_NODES: Final = 64
-PLAIN_VIEW: Final = "..plain"
-"""The directory in SAFE_TARGET that SAFE_PLAIN_VIEW enables; see sidecar/files/plain_view.py."""
 
 
 class SettingsError(Exception):
@@ -78,9 +74,6 @@ class Settings:
     allow_disk: bool = False
     max_staleness: float = 0.0
     """Seconds without a node after which the sidecar warns, or 0 for never."""
-    optional_files: tuple[str, ...] = ()
-    """The paths of the rendered files that the pod does not wait for."""
-    plain_view: bool = False
     followed: bool = False
     """Whether a sidecar container runs after this init container."""
     replaced: Replacement | None = None
@@ -88,7 +81,7 @@ class Settings:
     restricted_containers: tuple[str, ...] = ()
     """From SAFE_REPLACE_RESTRICTED: the containers whose replaced variables get `file_mode` and `file_group`."""
     holds: bool = False
-    """Whether `verify` has `hold=yes`. The webhook passes that as SAFE_HOLD, which an older sidecar ignores."""
+    """Whether `verify` has `hold=yes`. The webhook passes that as SAFE_HOLD."""
     verify_route: routes.Route = routes.LOOPBACK
 
     @property
@@ -277,6 +270,13 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
     allow = env.get("SAFE_ALLOW_DISK", "")
     if allow not in ("", ALLOW_DISK):
         raise VariableError("SAFE_ALLOW_DISK", f" must be unset or exactly {ALLOW_DISK}")
+    # The webhook of 0.11.0 sets this for a pod that mounts a second directory, which this sidecar would leave empty.
+    if _read_flag(env, "SAFE_PLAIN_VIEW"):
+        raise VariableError(
+            "SAFE_PLAIN_VIEW",
+            ' is not supported: write the annotation vault.hashicorp.com/agent-inject as "true", or remove it, and '
+            "recreate the pod",
+        )
     rules = _parse_render_rules(env.get("SAFE_RENDER", ""), env.get("SAFE_ENV", ""))
     replaced, rules = _parse_replacement(env.get(replacement.VARIABLE, ""), rules)
     holds = _read_hold(env)
@@ -296,8 +296,6 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         verify=_parse_verify(env.get("SAFE_VERIFY", ""), holds),
         allow_disk=allow == ALLOW_DISK,
         max_staleness=_read_seconds(env, "SAFE_MAX_STALENESS", 0.0, 0.0),
-        optional_files=_split_list(env.get("SAFE_OPTIONAL_FILES", "")),
-        plain_view=_read_flag(env, "SAFE_PLAIN_VIEW"),
         followed=_read_flag(env, "SAFE_SIDECAR_FOLLOWS"),
         replaced=replaced,
         restricted_containers=_split_list(env.get(replacement.RESTRICTED_VARIABLE, "")),

@@ -179,20 +179,7 @@ def inject(pod: Mapping[str, Any], namespace: str, injector: InjectorSettings, p
     if not asks_for_injection(metadata.get("labels") or {}, annotations):
         return Injection([], [])
     pod = {**pod, "metadata": metadata}
-    try:
-        injection = _patch_and_warnings(pod, annotations, namespace, injector, policies)
-    except PodDenied as denied:
-        if not vault.has_nonstandard_inject(annotations):
-            raise
-        # Vault's `agent-inject` is true but not spelled "true". Release 0.1.0 ignores the Vault annotations of such a
-        # pod and admits it, so try again without them.
-        without_vault = {key: text for key, text in annotations.items() if not key.startswith(vault.VAULT)}
-        try:
-            injection = _patch_and_warnings(pod, without_vault, namespace, injector, policies)
-        except PodDenied:
-            raise denied from None
-        injection.warnings.insert(0, f"Vault's annotations are ignored, and its files are not written: {denied}")
-    return injection
+    return _patch_and_warnings(pod, annotations, namespace, injector, policies)
 
 
 def _patch_and_warnings(
@@ -209,7 +196,7 @@ def _patch_and_warnings(
         template_warnings = []  # the existing sidecar has its own settings
     options = dataclasses.replace(options, custom_image=injector.custom_image, policies=policies)
     ordered = gate.directly_after_sidecar(pod)
-    rewritten, options, replacement_warnings = rewrite.rewrite(ordered, options, namespace, injector.image)
+    rewritten, options, replacement_warnings = rewrite.rewrite(ordered, options, namespace)
     rewritten = restored.without_restored_files(rewritten)
     injection = patch(rewritten, options, injector)  # also validates the options
     if not needs.needs_sidecar(rewritten, options):

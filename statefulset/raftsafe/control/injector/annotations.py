@@ -99,10 +99,6 @@ class Options:
     limits: Mapping[str, str] = field(default_factory=dict)
     environment: Mapping[str, str] = field(default_factory=dict)
     """The sidecar's SAFE_* variables, which `raftsafe.sidecar.settings` validates."""
-    plain_path: str = ""
-    """A second mount path, at which Vault's files do not replace the secrets' own files; "" for none."""
-    plain_containers: tuple[str, ...] = ()
-    """The containers that get the files at `plain_path`. Empty means all."""
     custom_image: bool = False
     """Whether the sidecar's image may contain templates, or run as another user."""
     bypass_mesh: bool = True
@@ -133,13 +129,8 @@ class Options:
         """Whether the pod has an annotation for Helm charts, which put the same annotations on different pods."""
         return bool(self.replace_secrets or self.entrypoint)
 
-    @property
-    def receivers(self) -> tuple[str, ...]:
-        """The containers that get the files at either path. Empty means all."""
-        return self.plain_containers if self.plain_path else self.containers
-
     def has_files(self, container: str) -> bool:
-        """Return whether the container with this name gets the files at `path`."""
+        """Return whether the container with this name gets the files."""
         return not self.containers or container in self._container_names
 
     @functools.cached_property
@@ -351,7 +342,7 @@ def _sidecar_environment(values: Mapping[str, str], namespace: str) -> dict[str,
 
 
 def _hold_variables(verify: str) -> dict[str, str]:
-    """Move the option `hold` to a variable of its own, because an older sidecar would exit on it. Raises PodDenied."""
+    """Move the option `hold` to a variable of its own, which is where the sidecar reads it. Raises PodDenied."""
     try:
         holds = notify_rule.asks_for_hold(verify)
     except ValueError as error:

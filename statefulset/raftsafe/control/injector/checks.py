@@ -15,7 +15,7 @@ from raftsafe.control.injector.pods import VOLUME, Container, Pod, escape
 from raftsafe.control.injector.replacement.sources import TOO_MANY_REFERENCES
 from raftsafe.control.injector.sizing import late_resources, resources
 from raftsafe.sidecar.settings import replacement, route
-from raftsafe.sidecar.settings.environment import PLAIN_VIEW, SettingsError, VariableError, load
+from raftsafe.sidecar.settings.environment import SettingsError, VariableError, load
 from raftsafe.sidecar.settings.render_rules import MAX_VARIABLE_BYTES
 
 _Volumes = Mapping[str, Mapping[str, Any]]
@@ -76,21 +76,6 @@ def mount_obstacle(pod: Pod, container: Container, path: str, volumes: _Volumes 
         if pods.is_within(path, mount_path) and pods.READ_ONLY_VOLUME_TYPES & volumes.get(mount["name"], {}).keys():
             return f"a read-only volume at {mount_path}, where a directory cannot be created; choose a path outside it"
     return ""
-
-
-def plain_mount_obstacle(pod: Pod, container: Container, path: str, volumes: _Volumes | None = None) -> str:
-    """Describe what may prevent the second mount of the files at `path`, or return "" if nothing does.
-
-    Some pods with Vault's annotations get the files at the default path too (`Options.plain_path`). The pod can run
-    without that mount, so a conflict that is only possible counts too.
-    """
-    mounts = [
-        {**mount, "mountPath": pods.resolve_path(mount["mountPath"])} for mount in container.get("volumeMounts") or ()
-    ]
-    for mount in mounts:
-        if mount["name"] != VOLUME and mount.get("readOnly") and pods.is_within(path, mount["mountPath"]):
-            return f"a read-only mount at {mount['mountPath']}"
-    return mount_obstacle(pod, {"volumeMounts": mounts}, path, volumes)
 
 
 def _check_settings(options: Options, environment: Mapping[str, str]) -> None:
@@ -164,10 +149,6 @@ def warnings(pod: Pod, options: Options, original: Pod | None = None) -> Iterato
     yield from hold.warnings(pod, options)
     yield from _nested_mount_warnings(pod, options)
     yield from _sub_path_warnings(pod)
-    volumes = pods.volumes_by_name(pod)
-    for container in pods.targets(pod, options.plain_containers) if options.plain_path else ():
-        if cause := plain_mount_obstacle(pod, container, options.plain_path, volumes):
-            yield f"container {container['name']} has no files in {options.plain_path}: it has {cause}"
     if sidecar := next(filter(pods.is_ours, pods.containers(pod)), None):
         sidecar_variables = {entry["name"]: entry.get("value", "") for entry in sidecar.get("env") or ()}
         wanted = {**options.environment, **access.settings}
@@ -227,7 +208,7 @@ def _permission_warnings(pod: Pod, options: Options) -> Iterator[str]:
     for rule in options.rules:
         if rule.mode not in (None, options.file_mode):
             modes[f"{PREFIX}render: {rule.path}"] = rule.mode
-    receivers = pods.targets(pod, options.receivers)
+    receivers = pods.targets(pod, options.containers)
     owner = pods.sidecar_user(pod, options)
     for annotation, mode in modes.items():
         for container in receivers:
@@ -284,7 +265,7 @@ def _sub_path_warnings(pod: Pod) -> Iterator[str]:
     for container in pods.targets(pod, ()):
         for mount in container.get("volumeMounts") or ():
             sub_path = pods.resolve_path(mount.get("subPath") or mount.get("subPathExpr") or "")
-            is_part = sub_path.startswith(f"/{pods.FILES_DIRECTORY}/") and not sub_path.endswith(f"/{PLAIN_VIEW}")
+            is_part = sub_path.startswith(f"/{pods.FILES_DIRECTORY}/")
             if mount["name"] == VOLUME and is_part:
                 yield (
                     f"container {container['name']} mounts `subPath: {sub_path[1:80]}`: such a directory empties when "

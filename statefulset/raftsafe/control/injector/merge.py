@@ -2,13 +2,8 @@
 
 Both apply. In a conflict the raftsafe annotation wins, and a warning names what is ignored.
 
-Earlier releases run two kinds of pods without Vault's files: those with `raftsafe.io/render`, and those whose
-`agent-inject` is not spelled "true". For these pods Vault's files are optional, so that they neither delay the pod nor
-replace one of its files.
-
-Each of *Vault's files* is a rendered file. A secret's *own files* are those that it gets without a rule. A pod is
-*nonstandard* if its `agent-inject` is true but not spelled "true". It may get a second mount, at the *plain path*, in
-which Vault's files do not replace the own files.
+Each of *Vault's files* is a rendered file. A secret's *own files* are those that it gets without a rule. A pod with
+`raftsafe.io/render` has usually rewritten Vault's templates there, so Vault's files never replace one of its files.
 """
 
 import json
@@ -18,7 +13,6 @@ from typing import Final
 
 from raftsafe.control.injector import pods, vault, verify
 from raftsafe.control.injector.annotations import (
-    DEFAULT_PATH,
     DEFAULT_REQUESTS,
     PREFIX,
     InvalidOption,
@@ -59,42 +53,14 @@ def _merge(
     if _RESOURCES in annotations and _RESOURCES in translated:
         options = _merge_resources(options, translated[_RESOURCES], warnings)
     vault_files = [render_rules.parse(json.dumps([rule]))[0] for rule in json.loads(translated.get(_RENDER, "[]"))]
-    nonstandard, optional = _compatibility(annotations, options)
-    listed_secrets = options.secrets
-    if nonstandard:
-        options = _keep_earlier_behavior(options, annotations, namespace)
-        also = f" and {options.plain_path}" if options.plain_path else ""
-        warnings.append(
-            f'{vault.VAULT}agent-inject is not spelled "true": the files are in {options.path}{also}, and Vault\'s '
-            'annotations do not limit its secrets; write "true", or remove it'
-        )
-    if optional:
-        vault_files = _compatible_files(
-            options, vault_files, listed_secrets if _RENDER in annotations else None, namespace, warnings
-        )
-    if nonstandard and not options.plain_path:
-        warnings += (
-            f"Vault's file {rule.path} replaces the secret's own files; remove Vault's annotations to get those"
-            for rule in vault_files
-            if f"{namespace}/{rule.path}" in rule.secrets
-        )
+    if _RENDER in annotations and not options.only_referenced:
+        vault_files = _compatible_files(options, vault_files, namespace, warnings)
     # A pod with more files is denied later.
     vault_files[:MAX_RULES] = [_drop_unreadable_mode(pod, options, rule, warnings) for rule in vault_files[:MAX_RULES]]
     environment = dict(options.environment)
     if vault_files:
         environment["SAFE_RENDER"] = render_rules.unparse((*options.rules, *vault_files))
-    if vault_files and optional:
-        environment["SAFE_OPTIONAL_FILES"] = ",".join(rule.path for rule in vault_files)
-        environment |= {"SAFE_PLAIN_VIEW": "true"} if options.plain_path else {}
     return replace(options, environment=environment), warnings
-
-
-def _compatibility(annotations: Mapping[str, str], options: Options) -> tuple[bool, bool]:
-    """Return whether the pod is nonstandard, and whether Vault's files are optional; see the module's docstring."""
-    if options.only_referenced:  # earlier releases deny such a pod, so there is no behavior to keep
-        return False, False
-    nonstandard = vault.has_nonstandard_inject(annotations)
-    return nonstandard, nonstandard or _RENDER in annotations
 
 
 def _read_combined(annotations: Mapping[str, str], translated: Mapping[str, str], namespace: str) -> Options:
@@ -156,33 +122,13 @@ def _limits_cover_requests(options: Options) -> bool:
     )
 
 
-def _keep_earlier_behavior(options: Options, annotations: Mapping[str, str], namespace: str) -> Options:
-    """Extend `options` with the secrets, containers and path that the pod gets from a release that ignores its Vault
-    annotations.
-    """
-    if not _limits_cover_requests(options):
-        raise PodDenied("a limit of the sidecar is below its request")
-    without_vault = read_options(annotations, namespace)
-    environment = without_vault.environment  # Vault's annotations contribute only secrets and files to it
-    # With `env`, every container that gets the files needs a command, so do not add containers. No release supports
-    # `env` and also ignores this pod's Vault annotations.
-    receivers = options.containers if "SAFE_ENV" in environment else without_vault.containers
-    if without_vault.path != DEFAULT_PATH or pods.overlap(pods.resolve_path(options.path), DEFAULT_PATH):
-        return replace(options, environment=environment, containers=receivers)
-    return replace(options, environment=environment, plain_path=DEFAULT_PATH, plain_containers=receivers)
-
-
 def _compatible_files(
-    options: Options, files: list[RenderRule], protected: tuple[str, ...] | None, namespace: str, warnings: list[str]
+    options: Options, files: list[RenderRule], namespace: str, warnings: list[str]
 ) -> list[RenderRule]:
-    """Return the Vault files that can be added to the pod's rendered files, and add a warning for those that cannot.
-
-    `protected` names the secrets whose own files must not be replaced: all if it is empty, none if it is None.
-    """
+    """Return the Vault files that can be added to the pod's rendered files, and add a warning for those that cannot."""
     accepted: list[RenderRule] = []
     own_rules = (*options.rules, *render_rules.parse_env(options.environment.get("SAFE_ENV", "")).values())
     requested = set(options.secrets)
-    kept = set(protected or ())
     for rule in files:
         # `owner` is the secret whose own files would be at this path.
         (secret,) = rule.secrets
@@ -200,7 +146,7 @@ def _compatible_files(
             cause = f"the rendered file {conflict.path} uses its path"
         elif requested and secret not in requested:
             cause = f"{secret} is not in {_SECRETS}"
-        elif protected is not None and (owner in kept if kept else names.is_secret(owner)):
+        elif owner in requested if requested else names.is_secret(owner):
             cause = f"it would replace the files of {owner}; to do that, add {rule.path}=json:{secret} to {_RENDER}"
         elif len(own_rules) + len(accepted) >= MAX_RULES:
             cause = f"a pod has at most {MAX_RULES} rendered files"

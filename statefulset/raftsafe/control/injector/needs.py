@@ -30,9 +30,6 @@ def add_rendered_secrets(options: Options, namespace: str) -> tuple[Options, lis
     chars_left = MAX_PARSED_CHARS
     references: list[tuple[RenderRule, str]] = []
     for rule in options.rules:
-        # The pod must not wait for the secrets of an optional file.
-        if rule.path in options.optional_files:
-            continue
         wanted += (qualified_name(name, namespace) for name in rule.secrets)
         if len(rule.template) > chars_left:
             warnings.append(
@@ -113,9 +110,5 @@ def _hidden_secret_warnings(options: Options, wanted: list[str], namespace: str)
     return [
         f"{name} has no file: the rendered file {rule.path} uses its path; choose another path for the rendered file"
         for rule in options.rules
-        if (name := f"{namespace}/{rule.path}") in wanted
-        and rule.secrets
-        and name not in _own_secrets(rule, namespace)
-        # At the second mount, `plain_path`, an optional file does not replace the secret's file.
-        and not (options.plain_path and rule.path in options.optional_files)
+        if (name := f"{namespace}/{rule.path}") in wanted and rule.secrets and name not in _own_secrets(rule, namespace)
     ]

@@ -37,7 +37,6 @@ from raftsafe.control.injector.sizing import late_resources, resources
 from raftsafe.control.injector.workloads import TOKEN_PATH, TOKEN_VOLUME
 from raftsafe.install.installation import DELIVERY_AUDIENCE
 from raftsafe.sidecar.settings import replacement, route
-from raftsafe.sidecar.settings.environment import PLAIN_VIEW
 
 INJECTED: Final = PREFIX + "injected"
 """The label of injected pods. It lets the controller find the namespaces that need the CA without listing all pods."""
@@ -84,7 +83,6 @@ def patch(pod: Pod, options: Options, injector: InjectorSettings) -> list[Operat
     checks.check(pod, options, _environment(options, injector))
     operations = _set_mesh_user(pod, options)
     if pods.sidecar(pod) is None:
-        variables.check_image(options, injector.image)
         if pod["spec"].get("resources") and (pod_resources := resources.fit(pod, options).pod):
             operations.append({"op": "replace", "path": "/spec/resources", "value": pod_resources})
     else:
@@ -259,17 +257,15 @@ def _patch_applications(pod: Pod, options: Options, shifted: int) -> list[Operat
     init containers that earlier operations prepend.
     """
     operations: list[Operation] = []
-    receivers = set(map(id, pods.targets(pod, options.receivers)))
-    volumes = pods.volumes_by_name(pod)
+    receivers = set(map(id, pods.targets(pod, options.containers)))
+    mount = {"name": VOLUME, "mountPath": options.path, "subPath": FILES_DIRECTORY, "readOnly": True}
     rules = variables.ContainerRules(pod, options)
     for kind, offset in (("initContainers", shifted), ("containers", 0)):
         for position, container in enumerate(pod["spec"].get(kind) or ()):
             if id(container) not in receivers:
                 continue
             path = f"/spec/{kind}/{position + offset}"
-            operations += _add_missing(
-                f"{path}/volumeMounts", container.get("volumeMounts"), _mounts(pod, container, options, volumes)
-            )
+            operations += _add_missing(f"{path}/volumeMounts", container.get("volumeMounts"), [mount])
             if command := variables.wrap_command(pod, container, options, _files_path(container, options), rules):
                 operation = "replace" if "command" in container else "add"
                 operations.append({"op": operation, "path": f"{path}/command", "value": command})
@@ -299,21 +295,6 @@ def _set_mesh_user(pod: Pod, options: Options) -> list[Operation]:
         if user
         and pods.is_injected(container)
         and (context := container.get("securityContext") or {}).get("runAsUser") != user
-    ]
-
-
-def _mounts(pod: Pod, container: Container, options: Options, volumes: Mapping[str, Any]) -> list[Operation]:
-    """Return the container's read-only mounts of the secrets volume."""
-    sub_paths = {options.path: FILES_DIRECTORY} if options.has_files(container["name"]) else {}
-    # Some pods with Vault's annotations get a second mount. PLAIN_VIEW is the subdirectory in which Vault's files do
-    # not replace the secrets' own files.
-    if options.plain_path and not checks.plain_mount_obstacle(pod, container, options.plain_path, volumes):
-        sub_paths[options.plain_path] = (
-            f"{FILES_DIRECTORY}/{PLAIN_VIEW}" if "SAFE_PLAIN_VIEW" in options.environment else FILES_DIRECTORY
-        )
-    return [
-        {"name": VOLUME, "mountPath": path, "subPath": sub_path, "readOnly": True}
-        for path, sub_path in sub_paths.items()
     ]
 
 

@@ -33,8 +33,6 @@ _SHELL_REFERENCE: Final = re.compile(r"\$\{?([A-Za-z_][A-Za-z0-9_]*)")
 _ASSIGNMENT: Final = re.compile(r"\b(\w++)=(?![\"']?\$\{?\1\b)")
 """Matches where a script sets a variable, unless to its own value."""
 _MAX_SUGGESTED_CONTAINERS: Final = 16
-_WITHOUT_FIELDS: Final = re.compile(r"/sidecar:v?0\.[12]\.[0-9]+(@|$)")
-"""Images of the releases whose SAFE_ENV takes only whole secrets."""
 
 
 class ContainerRules:
@@ -89,15 +87,6 @@ def check(pod: Pod, options: Options) -> None:
             suggestion = "; ".join(f"{name}={listed}" for name in with_command[:_MAX_SUGGESTED_CONTAINERS])
             text += f". If it needs no variables, name the containers that do: {PREFIX}env: {suggestion}"
         raise PodDenied(text)
-
-
-def check_image(options: Options, image: str) -> None:
-    """Raise PodDenied if the sidecar image is too old to parse the `env` annotation, and would exit."""
-    if _WITHOUT_FIELDS.search(image) and any(rule.variables for rule in _rules(options).values()):
-        raise PodDenied(
-            f"annotation {PREFIX}env: `SECRET:FIELD`, `SECRET:*` and `as` require sidecar 0.3.0 or later, but this "
-            f"installation injects {image}; upgrade its sidecar image"
-        )
 
 
 def _check_readable(pod: Pod, options: Options, container: Container, sidecar_user: int) -> None:

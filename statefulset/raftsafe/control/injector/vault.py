@@ -12,11 +12,8 @@ those that it gets without a rule.
 In a pod with `raftsafe.io/render`, a Vault file is skipped if it would replace another file, or if
 `raftsafe.io/secrets` is set and omits its secret. A mode that no container could read is ignored.
 
-If `agent-inject` is true but not spelled "true", the regular files stay in /run/secrets/raftsafe unless
-`raftsafe.io/path` is set, and Vault's annotations never restrict the pod's secrets or keep it from starting.
-
 If a pod has both sets of annotations, all files are in /vault/secrets, and in a conflict the raftsafe annotation wins,
-with a warning. A pod that sets `raftsafe.io/render` does not wait for the Vault-style files.
+with a warning.
 
 These annotations work as in Vault: `agent-inject-file-*`, `agent-inject-perms-*`, `agent-pre-populate-only`,
 `agent-run-as-user`, `agent-run-as-same-user`, `agent-limits-*`, `agent-requests-*`, `agent-inject-containers` and
@@ -63,9 +60,7 @@ TRUE: Final = frozenset({"1", "t", "T", "true", "TRUE", "True"})
 KEY_VALUE_TEMPLATE: Final = (
     "{{% for key, value in secrets['{}'].items() %}}{{{{ key }}}}: {{{{ value }}}}\n{{% endfor %}}"
 )
-"""The default output of Vault's agent: one line for each field, sorted by name. It is a template because sidecars of
-all releases support those.
-"""
+"""The default output of Vault's agent: one line for each field, sorted by name."""
 FETCH_ONCE_ANNOTATIONS: Final = (f"{VAULT}agent-inject", f"{VAULT}agent-pre-populate-only")
 """If both are true, the pod gets its files once and has no running sidecar."""
 STATUS: Final = VAULT + "agent-inject-status"
@@ -110,8 +105,13 @@ def _translate_pod_settings(
     translated = {PREFIX + "path": DEFAULT_PATH}
     translated |= {PREFIX + name: vault[key] for key, name in EQUIVALENTS.items() if key in vault}
     warnings: list[str] = []
+    if annotations[VAULT + "agent-inject"] != "true":
+        warnings.append(
+            f'{VAULT}agent-inject counts as "true", so Vault\'s annotations decide which files the pod gets, and '
+            'where; write "true", or remove it'
+        )
     # Mode init needs the exact spelling "true" in both annotations. With any other, the sidecar keeps running.
-    if annotations.get(VAULT + "agent-pre-populate-only") == "true" and not has_nonstandard_inject(annotations):
+    if all(annotations.get(name) == "true" for name in FETCH_ONCE_ANNOTATIONS):
         translated[PREFIX + "mode"] = "init"
     elif vault.get("agent-pre-populate-only") in TRUE and PREFIX + "mode" not in annotations:
         warnings.append(
@@ -131,8 +131,7 @@ def _drop_invalid_paths(
 ) -> list[dict[str, Any]]:
     """Return the rules whose path is inside the mount.
 
-    Any other rule raises PodDenied. In a pod with `raftsafe.io/render`, whose Vault files are optional, it only adds a
-    warning.
+    Any other rule raises PodDenied. In a pod with `raftsafe.io/render`, it only adds a warning.
     """
     valid = []
     for rule in rules:
@@ -154,16 +153,8 @@ def _format_warnings(vault: Mapping[str, str], rules: list[dict[str, Any]], alwa
         yield f"files contain `key: value` lines, as with Vault; {VAULT}{DEFAULT_TEMPLATE}: json makes them JSON"
 
 
-def has_nonstandard_inject(annotations: Mapping[str, str]) -> bool:
-    """Return whether `agent-inject` is true but not spelled "true". Release 0.1.0 ignores such a pod's Vault
-    annotations, so its application may not expect Vault's files.
-    """
-    text = annotations.get(VAULT + "agent-inject", "")
-    return text != "true" and text.strip() in TRUE
-
-
 def may_fetch_once(annotations: Mapping[str, str]) -> bool:
-    """Return whether any release translates the pod's Vault annotations to mode init, with no running sidecar."""
+    """Return whether the pod's Vault annotations ask for its files only once, so that it may have no sidecar."""
     flags = (annotations.get(name, "").strip() for name in FETCH_ONCE_ANNOTATIONS)
     return all(flag in TRUE for flag in flags)
 
@@ -202,7 +193,7 @@ def _render_rules(
         preserve_case = vault.get(f"preserve-secret-case-{suffix}", vault.get("preserve-secret-case")) in TRUE
         if not preserve_case and f"agent-inject-file-{suffix}" not in vault:
             lowercase_files[path.lower()] = rule
-    # Vault lowercases the file name, while release 0.1.0 kept its spelling. Write both, as programs may read either.
+    # Vault lowercases the file name, but the manual promises the annotation's spelling. Programs may read either.
     for path, rule in lowercase_files.items():
         if len(files) < MAX_RULES and not any(pods.overlap(path, other) for other in files):
             files[path] = rule

@@ -59,24 +59,13 @@ def test_a_mode_that_no_container_can_read_is_not_applied(users, mode):
     assert files(what) == {"db.json": mode} and warned(what, "no container could read") is (mode is None)
 
 
-@pytest.mark.parametrize(
-    "theirs", [{"agent_limits_mem": "16Mi"}, {"agent_run_as_user": "me"}, {"agent_inject_containers": "x"}]
-)
-def test_nonstandard_inject_spelling_never_denies_a_pod(theirs):
-    what = both(inject="True", **theirs)
-    assert places(what) == ["/run/secrets/raftsafe"] and warned(what, "Vault's annotations are ignored")
-
-
-@pytest.mark.parametrize(
-    ("taken", "free"), [("/vault/secrets", "/run/secrets/raftsafe"), ("/var/run/secrets", "/vault/secrets")]
-)
-def test_container_gets_whichever_of_both_paths_is_free(taken, free):
-    web = {"name": "web", "volumeMounts": [{"name": "own", "mountPath": taken}]}
-    what = both(inject="True", spec={"containers": [web], "volumes": [{"name": "own", "secret": {}}]})
-    assert places(what) == [free] and warned(what, taken.removeprefix("/var"))
+@pytest.mark.parametrize("spelling", ["True", "1", "true "])
+def test_each_spelling_of_true_gives_the_same_pod_and_a_warning(spelling):
+    assert injected(both(inject=spelling))["spec"] == injected(both())["spec"]
+    assert places(both(inject=spelling)) == ["/vault/secrets"]
+    assert warned(both(inject=spelling), "agent-inject counts as") and not warned(both(), "agent-inject counts as")
 
 
 def test_vault_file_that_replaces_a_secrets_files_causes_a_warning():
-    assert warned(both({"path": "/a"}, "True", agent_inject_secret_db="db"), "file db replaces the secret's own files")
     assert warned(both(agent_inject_secret_DB="db"), "file db is also written in lowercase")
     assert warned(pod({"raftsafe.io/secrets": "db", "raftsafe.io/render": "db=json:mail"}), "shop/db has no file")

@@ -1,10 +1,7 @@
 """The launcher is inserted before a container's command. tests/unit/sidecar/test_process_env.py runs it."""
 
-from dataclasses import replace
-
 import pytest
 
-from . import webhook
 from .webhook import ask, container, denial, env, injected, pod
 
 PROGRAM, FILE = "/run/secrets/raftsafe/..safe-env", "/run/secrets/raftsafe/.environ"
@@ -116,20 +113,6 @@ def test_a_container_that_cannot_read_its_variables_is_denied():
     given, web = {"raftsafe.io/env": "db", "raftsafe.io/file-mode": "0400"}, app(securityContext={"runAsUser": 7})
     assert "runs as user 7 and cannot read its variables" in denial(pod(given, containers=[web]))
     assert injected(pod({**given, "raftsafe.io/user": "7"}, containers=[web]))
-
-
-def test_sidecar_image_without_field_selection_is_named_in_the_denial(monkeypatch):
-    monkeypatch.setattr(webhook, "INJECTOR", replace(webhook.INJECTOR, image="mirror/raftsafe/sidecar:0.2.0"))
-    assert "require sidecar 0.3.0" in denial(pod({"raftsafe.io/env": "db:*"}, containers=[app()]))
-    assert injected(pod({"raftsafe.io/env": "db"}, containers=[app()]))
-
-
-@pytest.mark.parametrize("tag", ["0.10.0", "v0.10.0", "0.20.1", "10.2.0"])
-def test_sidecar_version_with_two_digits_is_not_taken_for_an_old_one(monkeypatch, tag):
-    monkeypatch.setattr(webhook, "INJECTOR", replace(webhook.INJECTOR, image=f"mirror/raftsafe/sidecar:{tag}"))
-    assert injected(pod({"raftsafe.io/env": "db:*"}, containers=[app()]))
-    reader = app(envFrom=[{"secretRef": {"name": "db"}}])
-    assert injected(pod({"raftsafe.io/replace-secrets": "db"}, containers=[reader]))
 
 
 def test_hints_use_the_chosen_names():

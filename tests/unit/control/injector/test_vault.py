@@ -104,7 +104,7 @@ def test_without_a_template_a_file_holds_a_line_for_each_field():
     visible = template.Visible({"shop/db": fields}, ())
     text = template.render_template(template.create_sandbox(), rule.template, visible, "shop")
     assert text == b"Zone: 1\npassword: a: 'b' {{ c }}\nuser: me\n"
-    assert "as with Vault" in translate(given(), "shop")[1][0], "it was JSON in 0.1.0"
+    assert "as with Vault" in translate(given(), "shop")[1][0]
     assert translate(given(agent_inject_default_template="map"), "shop")[1] == []
 
 

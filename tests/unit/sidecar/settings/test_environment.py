@@ -73,3 +73,13 @@ def test_render_and_notify_rules_are_loaded():
 
 def test_stricter_file_mode_is_accepted():
     assert load({**GOOD, "SAFE_FILE_MODE": "0440"}).file_mode == 0o440
+
+
+def test_pod_that_expects_the_plain_view_does_not_start_without_it():
+    with pytest.raises(SettingsError, match=r"SAFE_PLAIN_VIEW .*agent-inject.*recreate the pod"):
+        load(GOOD | {"SAFE_PLAIN_VIEW": "true", "SAFE_OPTIONAL_FILES": "db"})
+
+
+def test_file_that_the_webhook_of_0_11_0_calls_optional_is_rendered_like_any_other():
+    given = GOOD | {"SAFE_RENDER": "db.json=json:db"}
+    assert load(given | {"SAFE_OPTIONAL_FILES": "db.json"}) == load(given)

@@ -121,7 +121,7 @@ def test_unrequested_or_repeated_welcome_is_refused():
 def test_a_version_that_was_not_offered_is_refused_by_both():
     client, server = ClientProtocol(), ServerProtocol()
     server.receive_data(client.send(HELLO))
-    other = m.Welcome(3, "n", 5, 2000, False)
+    other = m.Welcome(4, "n", 5, 2000, False)
     with pytest.raises(ProtocolError):
         server.send(other)
     with pytest.raises(ProtocolError):

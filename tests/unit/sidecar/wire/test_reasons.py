@@ -9,8 +9,9 @@ from raftsafe.sidecar.wire import messages, reasons
 
 def test_reason_codes_are_stable():
     words = {value for name, value in vars(reasons).items() if name.isupper() and isinstance(value, str)}
-    assert words - {reasons.UNRESOLVED, reasons.TIMED_OUT} == {reason.code for reason in reasons.TABLE}
-    assert words - {reasons.UNRESOLVED, reasons.TIMED_OUT} == {
+    words -= {reasons.UNRESOLVED, reasons.TIMED_OUT}  # parts of messages, and no codes
+    assert words == {reason.code for reason in reasons.TABLE}
+    assert words == {
         "invalid", "not_found", "not_granted", "not_yet_valid", "expired", "deleted", "sealed", "no_quorum",
         "unavailable", "volume_full", "too_large", "conflict", "unauthenticated", "forbidden", "too_many_requests",
         "token_malformed", "token_expired", "token_not_yet_valid", "token_audience", "token_issuer",
@@ -44,7 +45,6 @@ def test_every_removal_reason_has_its_texts():
         reasons.NOT_CURRENT,
         reasons.SEALED,
         reasons.TOO_LARGE,
-        reasons.VERSION,
         reasons.LEFT_OUT,
         reasons.APPLIER,
     }

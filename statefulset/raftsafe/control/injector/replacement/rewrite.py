@@ -9,7 +9,6 @@ webhook copies replaced variables must start after the sidecar.
 """
 
 import dataclasses
-import re
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
@@ -31,8 +30,6 @@ from raftsafe.sidecar.settings import replacement
 from raftsafe.sidecar.settings.replacement import Replacement, Variables, Volume
 
 ANNOTATION: Final = PREFIX + REPLACE_SECRETS
-_OLD_IMAGE: Final = re.compile(r"/sidecar:v?0\.[1-4]\.[0-9]+(@|$)")
-"""Images of the releases that cannot replace Secrets."""
 _CREDENTIAL_FIELDS: Final = ("secretRef", "nodePublishSecretRef", "secretName")
 """The fields in which other kinds of volume name the Secret that the kubelet mounts them with."""
 
@@ -43,12 +40,10 @@ class Rewritten(NamedTuple):
     warnings: list[str]
 
 
-def rewrite(pod: Pod, options: Options, namespace: str, image: str) -> Rewritten:
+def rewrite(pod: Pod, options: Options, namespace: str) -> Rewritten:
     """Return the pod without its references, and the options that tell the sidecar about them. Raises PodDenied."""
     if not options.replace_secrets:
         return Rewritten(pod, options, [])
-    if options.plain_path:
-        raise PodDenied(f'annotation {ANNOTATION}: write Vault\'s `agent-inject` as "true", or remove it')
     earlier = _earlier_replacement(pod)
     draft = {**pod, "spec": pods.deep_copy(pod["spec"])}
     warnings = _restore(draft, earlier, options) if earlier else []
@@ -57,7 +52,7 @@ def rewrite(pod: Pod, options: Options, namespace: str, image: str) -> Rewritten
     warnings += _kept_reference_warnings(draft, replaced)
     warnings += unknown_fields.warnings(draft, replaced, found)
     if (sidecar := pods.sidecar(pod)) is None:
-        _check_new_pod(pod, image)
+        _check_new_pod(pod)
         options = owner.choose(draft, found, options)
         warnings += owner.warnings(draft, found, options)
     elif earlier:
@@ -101,12 +96,7 @@ def operations(pod: Pod, rewritten: Pod) -> list[MutableDocument]:
     ]
 
 
-def _check_new_pod(pod: Pod, image: str) -> None:
-    if _OLD_IMAGE.search(image):
-        raise PodDenied(
-            f"annotation {ANNOTATION} requires sidecar 0.5.0 or later, but this installation injects {image}; upgrade "
-            "its sidecar image"
-        )
+def _check_new_pod(pod: Pod) -> None:
     if pods.volume(pod, REPLACED_VOLUME):
         raise PodDenied(
             f"the pod has a volume {REPLACED_VOLUME}, but no sidecar; copy a pod together with its init containers, "
