@@ -26,8 +26,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from aiohttp.test_utils import TestClient, TestServer
-from raftsafe.control.injector.server import application
 
+from raftsafe.control.injector.serving.server import application
 from raftsafe.node.kube.kube_api import ApiUnavailable
 
 from ..checkout import ROOT

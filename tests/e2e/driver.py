@@ -18,14 +18,14 @@ from kubernetes import client, config, stream
 from kubernetes.client.exceptions import ApiException
 
 from raftsafe.kube import pod_status
-from raftsafe.kube.api import Api, Document
+from raftsafe.kube.api import Api
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.kube.kubeconfig import KubeconfigUser
 from raftsafe.kube.transport.stream import Stream
 
 from ..waiting import poll
 from . import ahead, state, storage
-from .documents import APP, IMAGES, LAB, SAFE, STORE, folder, installation, is_ready, labels
+from .documents import APP, IMAGES, LAB, SAFE, STORE, Document, folder, installation, is_ready, labels
 from .storage import MARK
 
 CLASS = os.environ.get("RAFTSAFE_STORAGE_CLASS")

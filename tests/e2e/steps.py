@@ -8,12 +8,11 @@ from typing import Any
 import pytest
 import yaml
 
-from raftsafe.kube.api import Document
 from raftsafe.kube.errors import UnavailableError
 
 from ..lab.lab import Lab
 from .charts.namespace import Namespace
-from .documents import APP, PATHS, STORE, installation, workload
+from .documents import APP, PATHS, STORE, Document, installation, workload
 from .driver import LABELS, PATIENCE, PODS, Driver
 from .healing.store import Store
 

@@ -12,10 +12,9 @@ import pytest
 import yaml
 from kubernetes.client.exceptions import ApiException
 
-from raftsafe.kube.api import Document
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 
-from .documents import APP, BARE, PATHS, STORE, folder, installation, workload
+from .documents import APP, BARE, PATHS, STORE, Document, folder, installation, workload
 from .driver import PODS, REASON, SET, Driver, said
 from .steps import PRINTS, SHOWS, WAITS, begins, delete, needs, printed_by, rotates, uids
 

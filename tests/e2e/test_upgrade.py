@@ -13,10 +13,8 @@ from typing import Any
 import pytest
 import yaml
 
-from raftsafe.kube.api import Document
-
 from ..lab import images
-from .documents import APP, IMAGES, SAFE, folder, installation, is_ready, printed, workload
+from .documents import APP, IMAGES, SAFE, Document, folder, installation, is_ready, printed, workload
 from .driver import PODS, REASON, Driver, said
 from .steps import begins, uids, uninstalls_completely
 

@@ -8,10 +8,10 @@ import sys
 from pathlib import Path
 
 from aiohttp import web
-from raftsafe.control.injector.server import application
 
-from raftsafe.control.injector import policies
 from raftsafe.control.injector.patch import InjectorSettings
+from raftsafe.control.injector.serving import policies
+from raftsafe.control.injector.serving.server import application
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import Endpoint, Login
 

@@ -6,7 +6,8 @@ import time
 
 import pytest
 
-from raftsafe.cli.doctor.gathering.gather import gather
+from raftsafe.cli.doctor.gathering.gather import gather_from
+from raftsafe.cli.doctor.target import find_target
 from raftsafe.client.connection import ClusterOptions
 from raftsafe.client.retries import CONNECT_SECONDS
 from raftsafe.client.together import BackgroundCall
@@ -35,7 +36,8 @@ def stalled(store, call):
 
 
 def test_doctor_waits_for_a_slow_handshake(store):
-    facts = stalled(store, lambda: gather(store.client_env(), os.getuid(), ClusterOptions(), 30.0))
+    target = find_target(store.client_env(), os.getuid(), ClusterOptions())
+    facts = stalled(store, lambda: gather_from(target, 30.0))
     assert [node.failure for node in facts.nodes] == [""]
 
 

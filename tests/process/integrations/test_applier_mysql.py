@@ -103,7 +103,7 @@ def test_read_only_server_is_named(app, database):
 
 KILLED_AFTER_SOME_CHANGES = """
 import os, re
-from raftsafe.applier import __main__, _mysql_connection as module
+from raftsafe.applier import __main__, mysql_connection as module
 
 def run(self, statement, *more, run=module.Connection.run):
     global changes

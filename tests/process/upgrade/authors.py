@@ -3,13 +3,14 @@
 from collections.abc import Iterator
 from typing import Any, Final
 
-from raftsafe.dev.programs import ADMIN
+from raftsafe.dev.issuer import ADMIN
 from raftsafe.node.store.records import Limits
 
 from .api import Client
 from .inheritance import text
 
 PATH: Final = "/v1/secrets/authors/db"
+AUTHOR: Final = ":".join(("system", "serviceaccount", *ADMIN))
 
 
 class AuthoredSecret:
@@ -24,7 +25,7 @@ class AuthoredSecret:
             answer = client.call("PATCH", PATH, {"fields": fields})
         else:
             answer = client.call("PUT", PATH, {"fields": fields | {"constant": text("same")}})
-        self._authors[answer["version"]] = {"kind": "serviceaccount", "name": ADMIN}
+        self._authors[answer["version"]] = {"kind": "serviceaccount", "name": AUTHOR}
 
     def problems(self, client: Client) -> Iterator[str]:
         versions: list[Any] = client.call("GET", f"{PATH}/history")["versions"]
