@@ -1,4 +1,4 @@
-"""The differences that are no breaks. Each is a corrected result, which the changelog lists.
+"""The differences that are no breaks. Each is a corrected result or a deliberate change, which the changelog lists.
 
 An entry applies only if its release is the old commit, so it expires with the next release. Its condition must describe
 both the input and the new result, or it would hide the next break.
@@ -8,21 +8,36 @@ import dataclasses
 from collections.abc import Callable
 from typing import Final
 
-from .differences import Difference, InStore
+from .differences import Difference, InAdmission
 
 
 @dataclasses.dataclass(frozen=True)
 class Allowed:
     release: str
-    condition: Callable[[InStore], bool]
+    condition: Callable[[Difference], bool]
     reason: str
 
 
-ALLOWED: Final[tuple[Allowed, ...]] = ()
+def _vault_annotations_count_however_true_is_spelled(found: Difference) -> bool:
+    if not isinstance(found, InAdmission):
+        return False
+    spelling = found.case.pod["metadata"].get("annotations", {}).get("vault.hashicorp.com/agent-inject")
+    if spelling not in ("1", "t", "T", "TRUE", "True"):
+        return False
+    if found.is_rejected:
+        return "vault.hashicorp.com/" in found.new.rejection
+    return all(each.endswith(" has secrets in /run/secrets/raftsafe") for each in found.lost)
+
+
+ALLOWED: Final = (
+    Allowed(
+        "aebad735",
+        _vault_annotations_count_however_true_is_spelled,
+        'With an agent-inject such as "True", 0.11.0 added a second mount, and ignored invalid annotations of Vault.',
+    ),
+)
 
 
 def entry(old_commit: str, difference: Difference) -> Allowed | None:
-    """Return the entry that allows a difference. `old_commit` is a full ID. No difference in admission is allowed."""
-    if not isinstance(difference, InStore):
-        return None
+    """Return the entry that allows a difference. `old_commit` is a full ID."""
     return next((each for each in ALLOWED if old_commit.startswith(each.release) and each.condition(difference)), None)
