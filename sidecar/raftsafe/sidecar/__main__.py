@@ -12,10 +12,13 @@ import os
 import signal
 import sys
 import time
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from raftsafe.sidecar.settings.environment import Settings
+lazy from raftsafe.sidecar import memory
+lazy from raftsafe.sidecar.files import manifest
+lazy from raftsafe.sidecar.settings import replacement, swap
+lazy from raftsafe.sidecar.settings.environment import Settings, SettingsError, load
+lazy from raftsafe.sidecar.settings.render_rules import ENVIRON
 
 USAGE = (
     "usage: safe-sidecar [run|init|check]\n\n  run    receive secrets until stopped (the default, or SAFE_MODE)\n  "
@@ -52,8 +55,6 @@ def _check(settings: Settings) -> int:
 
 def _is_first_set_complete(target: str) -> bool:
     """Return whether the manifest of the current files, which `..data` links to, marks them as complete."""
-    from raftsafe.sidecar.files import manifest
-
     current = manifest.load(f"{target}/..data")
     return current is not None and current.complete
 
@@ -65,9 +66,6 @@ def _serve(settings: Settings) -> int:
     code_when_stopped = 1 if settings.mode == "init" else 0  # after 0, the kubelet would start the application
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signal_number, lambda *_: os._exit(code_when_stopped))
-    from raftsafe.sidecar import memory
-    from raftsafe.sidecar.settings import swap
-
     memory.block_inspection()
     if swap.can_be_swapped():
         _print_message(
@@ -76,10 +74,9 @@ def _serve(settings: Settings) -> int:
         )
     memory.limit_resolver_threads()
     memory.import_traceback_lightly()
+    # These are not lazy, because they must be loaded after the lines above and before the objects are frozen.
     from raftsafe.sidecar import client
     from raftsafe.sidecar.files import volume
-    from raftsafe.sidecar.settings import replacement
-    from raftsafe.sidecar.settings.render_rules import ENVIRON
 
     # Exclude the imported objects from all later collections.
     gc.freeze()
@@ -109,9 +106,6 @@ def _serve(settings: Settings) -> int:
 
 def run(arguments: list[str], environment: dict[str, str]) -> int:
     """Run the mode that the arguments select, and return the exit code."""
-    from raftsafe.sidecar.settings import replacement
-    from raftsafe.sidecar.settings.environment import SettingsError, load
-
     if arguments in (["-h"], ["--help"]):
         sys.stdout.write(USAGE)
         return 0

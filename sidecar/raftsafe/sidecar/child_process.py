@@ -9,11 +9,7 @@ import asyncio
 import contextlib
 import signal
 import sys
-lazy from asyncio.subprocess import (
-    DEVNULL,  # most sidecars never start a process
-    PIPE,
-    create_subprocess_exec,
-)
+lazy from asyncio.subprocess import DEVNULL, PIPE, create_subprocess_exec  # most sidecars never start a process
 
 
 class ChildError(Exception):

@@ -30,7 +30,7 @@ from raftsafe.sidecar.log import first_few
 from raftsafe.sidecar.settings.notify_rule import RESTART, RESTART_DUE, NotifyRule, VerifyRule, parse_loopback_url
 from raftsafe.sidecar.settings.route import LOOPBACK, Route
 from raftsafe.sidecar.wire.reasons import NotifyWords, is_absence
-lazy from raftsafe.sidecar import child_process  # imported here, so that the child process does not load asyncio
+lazy from raftsafe.sidecar import child_process  # the child process must not load asyncio
 lazy from raftsafe.sidecar.notify import http as http_client
 
 PROCESS_OVERHEAD_SECONDS: Final = 2.0

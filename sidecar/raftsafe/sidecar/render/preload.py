@@ -2,6 +2,9 @@
 
 An import that runs out of memory does not always raise MemoryError, and another attempt may not repair it. For
 example, `encodings` remembers a codec that it could not load as unknown. A valid template would then fail.
+
+Jinja2 is optional, and a lazy import could run under the limit. So the functions that need it import it themselves, and
+find it already loaded.
 """
 
 import contextlib
@@ -9,6 +12,7 @@ import encodings
 import importlib
 import re
 from typing import Final
+lazy import pkgutil
 
 _MODULES: Final = (
     "encodings.ascii",  # for the files in /proc
@@ -36,8 +40,6 @@ def import_for(request: bytes) -> None:
 
 def _import_codecs() -> None:
     """Import every codec, because a template can compute the name of one. They take 3 MiB, and few templates ask."""
-    import pkgutil
-
     for module in pkgutil.iter_modules(encodings.__path__):
         with contextlib.suppress(ImportError):  # some exist only on Windows
             importlib.import_module(f"encodings.{module.name}")

@@ -20,7 +20,7 @@ import binascii
 import contextlib
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgpack
 
@@ -37,11 +37,9 @@ from raftsafe.sidecar.settings.replacement import Volume
 from raftsafe.sidecar.wire.messages import Secret
 from raftsafe.sidecar.wire.names import MAX_SECRETS
 lazy from raftsafe.sidecar.render import inputs as template_inputs
-lazy from raftsafe.sidecar.render import replaced  # imported here, because many pods do not need it
-lazy from raftsafe.sidecar.settings import saved_text  # imported here, because most pods have no template file
-
-if TYPE_CHECKING:
-    from raftsafe.sidecar.render.crashes import Crashes
+lazy from raftsafe.sidecar.render import replaced
+lazy from raftsafe.sidecar.render.crashes import Crashes
+lazy from raftsafe.sidecar.settings import saved_text
 
 TEMPLATES_TIMEOUT_SECONDS: Final = 60.0
 """The timeout for all templates of a generation, including the start of their process. It is long, because a process

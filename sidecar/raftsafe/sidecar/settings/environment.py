@@ -20,7 +20,7 @@ from raftsafe.sidecar.settings.notify_rule import NotifyRule, VerifyRule
 from raftsafe.sidecar.settings.render_rules import RenderRule
 from raftsafe.sidecar.settings.replacement import Replacement
 from raftsafe.sidecar.wire import names
-lazy from raftsafe.sidecar.wire import messages  # imported here, because `check` runs every second while a pod starts
+lazy from raftsafe.sidecar.wire import messages  # `check` does not need it, and runs every second while a pod starts
 
 ALLOW_DISK: Final = "write-plaintext-to-disk"
 """The only accepted value of SAFE_ALLOW_DISK. It spells out the consequence, so that nobody sets it unawares."""
