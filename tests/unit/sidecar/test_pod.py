@@ -44,7 +44,8 @@ def reachable(folder):
     """Shell lines that let any user reach this Python and its packages, should they lie in a folder that is closed to
     others, as a home folder is, and the one that tox makes."""
     hold, cover, show = [], [], []
-    for number, place in enumerate(dict.fromkeys(map(os.path.realpath, (sys.base_prefix, sys.prefix)))):
+    prefixes = (sys.base_prefix, sys.prefix)  # a symlink in a closed folder may lead to an open one, or the reverse
+    for number, place in enumerate(dict.fromkeys((*prefixes, *map(os.path.realpath, prefixes)))):
         closed = [each for each in reversed(Path(place).parents) if not each.stat().st_mode & 0o001]
         if not closed:
             continue

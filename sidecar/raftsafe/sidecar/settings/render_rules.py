@@ -296,7 +296,7 @@ def _env_rule(container: str, items: tuple[Variable, ...]) -> RenderRule:
         variable_names.add(name)
     path = f".environ-{container}" if container else ".environ"
     secrets = tuple(dict.fromkeys(item.secret for item in items))
-    # If no item has a field, `secrets` says everything, and the rule stays as earlier releases built it.
+    # If no item has a field, `secrets` says everything, and the checksum of the rule stays the same.
     variables = items if any(item.field for item in items) else ()
     return checked_names(RenderRule(path, ENVIRON, secrets, variables=variables))
 

@@ -18,7 +18,7 @@ from raftsafe.sidecar.wire import names
 
 VARIABLE: Final = "SAFE_REPLACE"
 RESTRICTED_VARIABLE: Final = "SAFE_REPLACE_RESTRICTED"
-"""Lists the containers whose variables get SAFE_FILE_MODE. An older sidecar would reject that as a part of VARIABLE."""
+"""Lists the containers whose variables get SAFE_FILE_MODE."""
 ARGUMENT: Final = "--replace-secrets"
 """Follows the mode on the sidecar's command line. A sidecar that would ignore VARIABLE rejects it, so that its pod does
 not start with empty directories.

@@ -1,7 +1,6 @@
 """SAFE_VERIFY_ROUTE: how the request of `verify` reaches the application.
 
-It is a variable of its own, because an older sidecar would exit on a new option in SAFE_VERIFY. It never contains an
-address. The only one besides loopback is the pod's own, which the kubelet puts in SAFE_POD_IP.
+It never contains an address. The only one besides loopback is the pod's own, which the kubelet puts in SAFE_POD_IP.
 """
 
 import json

@@ -40,7 +40,7 @@ done
 """
 """Waits for a whole period before it fails, so that the period delays no pod. In a Ready pod it starts no program.
 
-sidecar/files/manifest.py defines the markers. An older sidecar never writes `..held`, so its pod is not held.
+sidecar/files/manifest.py defines the markers.
 """
 
 

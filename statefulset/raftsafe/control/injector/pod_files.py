@@ -138,7 +138,7 @@ def plan_access(pod: Pod, options: Options) -> FileAccess:
     )
     if volumes := template_volumes(options):
         access.mounts.append({"name": TEMPLATES_VOLUME, "mountPath": render_rules.CONFIG_MAPS, "readOnly": True})
-    if volumes or rules != options.rules:  # as plain paths, which a sidecar of any release reads
+    if volumes or rules != options.rules:  # as plain paths, which the sidecar reads
         access.settings["SAFE_RENDER"] = render_rules.unparse(rules)
     text = options.environment.get("SAFE_NOTIFY", "")
     notify = notify_rule.parse(text)

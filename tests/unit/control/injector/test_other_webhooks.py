@@ -1,8 +1,6 @@
 """Another webhook's changes have the same effect as on a pod with Secrets, in any order of the calls."""
 
-import json
 import random
-from pathlib import Path
 
 import pytest
 
@@ -80,11 +78,6 @@ def test_a_source_or_mount_that_is_added_again_counts_once(programs, tmp_path):
             whole["volumeMounts"].append(mount("db", "/mnt/again"))
 
     compare(programs, tmp_path, moved(), [add_missing], [])
-
-
-def test_a_pod_that_0_5_0_has_rewritten_keeps_its_references(programs, tmp_path):
-    document = json.loads(Path(__file__).with_name("rewritten_by_0_5_0.json").read_text())
-    compare(programs, tmp_path, document, [], [])
 
 
 @pytest.mark.parametrize(("kind", "fields"), [("containers", {}), ("initContainers", {"command": ["/agent"]})])

@@ -97,7 +97,7 @@ def test_templates_from_config_maps_are_mounted_in_the_sidecar_alone():
         {"name": "more", "items": [{"key": ".d", "path": "more/.d"}]},
     ]
     assert [each["name"] for each in container(done, "web")["volumeMounts"]] == ["raftsafe"]
-    assert "configmap/" not in env(container(done, "raftsafe-sidecar"))["SAFE_RENDER"], "older sidecars need paths"
+    assert "configmap/" not in env(container(done, "raftsafe-sidecar"))["SAFE_RENDER"], "the sidecar needs paths"
 
 
 @pytest.mark.parametrize("source", ["configmap", "configmap/a", "configmap/a/b", "configmap/A:b", "configmap/a:../b", "configmap:a/b", "configmaps/a:b", "configmap/a/b:c"])  # fmt: skip

@@ -139,7 +139,7 @@ def edit_after_the_last_review(values, words):
 
 
 @pytest.mark.parametrize("edit", [without_shadows, edit_after_the_last_review])
-def test_a_pod_from_an_older_webhook_or_changed_by_a_later_one_gets_its_values(programs, tmp_path, edit):
+def test_a_pod_whose_shadows_a_later_webhook_has_changed_gets_its_values(programs, tmp_path, edit):
     site = {"BANNER": "b", "HALF": "h", "REST": "r"}
     values, words = start(programs, tmp_path, banner_pod()[1], {"site": site}, edit)
     assert values["URL"].endswith("b/hidden/hr?b") and words[:3] == ["b", "hidden", "b b/hidden/hr?b"]

@@ -54,7 +54,7 @@ def test_nearly_even_nodes_move_nothing(streams):
     assert cluster.moved == 0
 
 
-@pytest.mark.parametrize("load", [None, Load(0, False, False)], ids=["older release", "stale"])
+@pytest.mark.parametrize("load", [None, Load(0, False, False)], ids=["no load announced", "stale"])
 def test_streams_move_only_after_every_member_has_been_current_for_a_while(load):
     cluster = Cluster(500, 500, 0)
     cluster.run(SETTLE_SECONDS - 1)

@@ -45,7 +45,7 @@ _PLACEHOLDER: Final = re.compile(
 )
 """No attempt to match reads past the next opening, so a search is linear."""
 _LIVENESS_LAUNCHER: Final = (*PROBE_LAUNCHER[:-1], f"{LAUNCHER_DIRECTORY}/.")
-"""The `/.` marks a liveness probe for the launcher. The launcher of an older sidecar image would fail on an option."""
+"""The `/.` marks a liveness probe for the launcher."""
 
 
 def rewrite(container: Container, replaced: Mapping[str, str], options: Options) -> tuple[MutableDocument, Variables]:

@@ -6,8 +6,8 @@ therefore has a *shadow*: a variable with the same text, except for the first by
 inserts the same text into both, so the launcher accepts a delimiter only where the two differ.
 
 A ConfigMap or an image can define a variable of any name, so the launcher trusts only the shadows that _LIST names.
-Without _LIST, the pod is from a webhook before 0.7.0, and every placeholder is expanded. These variables are named
-like markers at position 0, which override nothing. Older launchers and webhooks therefore remove them.
+Without _LIST, every placeholder is expanded. These variables are named like markers at position 0, which override
+nothing, and are removed with the markers.
 
 If another webhook edits such a variable or the arguments after the last review, the shadow may no longer fit. All text
 in them that has the form of a placeholder is then expanded.

@@ -7,7 +7,7 @@ A stand-in is an optional reference to the CA's ConfigMap, which the kubelet wat
 names a key that does not exist; a literal would hide the image's value if the secret lacks an optional key. In
 `envFrom`, it has a prefix whose variables the launcher removes.
 
-A source's *anchor* says where its entry belongs if it has no stand-in, as in a pod that release 0.5.0 has rewritten.
+A source's *anchor* says where its entry belongs if another webhook has removed its stand-in.
 """
 
 import hashlib

@@ -144,9 +144,8 @@ def _storage(pod: Pod, options: Options, warnings: list[str]) -> dict[str, str]:
 def _least_storage(pod: Pod, constraints: Constraints, options: Options, warnings: list[str]) -> Size:
     """Return the default size under a quota, which yields in advance.
 
-    Before 0.7.0, a sidecar took no storage, so a workload may need all of the quota, and the sidecars of its first pods
-    would take the room of the last. If a LimitRange does not allow 0, the sidecar takes no more than that would have
-    given it.
+    A workload may need all of the quota, and the sidecars of its first pods would take the room of the last. If a
+    LimitRange does not allow 0, the sidecar takes no more than that would have given it.
     """
     nothing = Size(0, 0 if all_set(pod, "limits", _STORAGE) else None)
     if constraints.allows(nothing):
