@@ -5,13 +5,14 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
-from raftsafe.cli import effects, printing
+from raftsafe.cli import printing
 from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import ClientError
 from raftsafe.model.api import routes
 from raftsafe.model.api.answers import Secret, Version
 from raftsafe.model.api.answers_changes import Change
 from raftsafe.terminal import output
+lazy from raftsafe.cli import effects
 lazy from raftsafe.client.advice import setting_notes
 
 if TYPE_CHECKING:

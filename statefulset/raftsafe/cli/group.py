@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 from click.core import ParameterSource
-from click.shell_completion import CompletionItem
+lazy from click.shell_completion import CompletionItem
 
 from raftsafe.cli import global_options
 from raftsafe.cli.arguments import Context, is_workload

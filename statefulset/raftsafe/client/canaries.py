@@ -14,9 +14,9 @@ from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers import HIDDEN, WORKLOAD_STATES, Canary, CanaryWorkload, Standing
 from raftsafe.model.api.evidence import SLOW_PROBES, UNCHECKED
 from raftsafe.model.field_changes import UNREAD
-from raftsafe.model.kube.workloads import delete_command
 from raftsafe.sidecar.wire import sentences
 from raftsafe.terminal import output
+lazy from raftsafe.model.kube.workloads import delete_command
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client

@@ -30,7 +30,7 @@ def prepare_decoding(kind: type) -> None:
 
 
 def encode(body: object) -> bytes:
-    """Encode a request as JSON. Fields with default values are omitted, because a node rejects keys that it does not know."""
+    """Encode a request as JSON. Fields with default values are omitted, because a node rejects unknown keys."""
     return json.dumps(msgspec.to_builtins(body)).encode()
 
 

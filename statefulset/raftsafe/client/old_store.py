@@ -4,9 +4,9 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from raftsafe.client.errors import Tolerating, old_store
-from raftsafe.model import patterns
 from raftsafe.model.api import routes
 from raftsafe.model.levels import Level
+lazy from raftsafe.model import patterns
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client

@@ -9,16 +9,15 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from raftsafe.cli.advice import many_namespaces
-from raftsafe.client.advice import workload_notes
 from raftsafe.client.errors import ClientError, Tolerating
 from raftsafe.client.together import BackgroundCall
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.model.api import routes
-from raftsafe.model.kube import kube_paths
 from raftsafe.terminal import output
-lazy from raftsafe.client.advice import unrequested
+lazy from raftsafe.cli.advice import many_namespaces
+lazy from raftsafe.client.advice import unrequested, workload_notes
 lazy from raftsafe.control.controller.safesecrets import drift
+lazy from raftsafe.model.kube import kube_paths
 lazy from raftsafe.model.kube import pods as specs
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from raftsafe.cli.advice import cluster_notes, many_namespaces, removal_notes, rotation_warnings, write_warnings
+from raftsafe.cli.advice import cluster_notes, write_warnings
 from raftsafe.client.advice import field_notes, unused_holds, write_notes
 from raftsafe.client.advice import write as advised_write
 from raftsafe.client.advice.note import LOGINS_AT_RISK, Note
@@ -23,6 +23,7 @@ from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.requests import Declared
 from raftsafe.terminal import output
+lazy from raftsafe.cli.advice import many_namespaces, removal_notes, rotation_warnings
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client

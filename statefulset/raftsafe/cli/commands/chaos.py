@@ -20,9 +20,9 @@ from raftsafe.model import shell
 from raftsafe.sidecar.settings.duration import SECOND, nanoseconds
 from raftsafe.terminal import output
 lazy from raftsafe.client import discovery, tunnel
+lazy from raftsafe.dev.chaos import local as local_run
 lazy from raftsafe.dev.chaos import pods as cluster_run
 lazy from raftsafe.dev.chaos import report
-lazy from raftsafe.dev.chaos.local import PARTITION_SECONDS, run
 lazy from raftsafe.dev.chaos.plan import PlanError, RunSettings
 lazy from raftsafe.dev.chaos.resources import new_workspace
 lazy from raftsafe.dev.chaos.target import TargetError, check
@@ -179,8 +179,8 @@ def local(
         raise usage("--wipe erases the disks of a majority, and with them every secret: choose a lower --percentage")
     if part and (force or wipe):
         raise usage("--partition kills no node, so --force and --wipe do not apply", "omit them")
-    if part and interval <= PARTITION_SECONDS:
-        raise usage(f"--partition isolates nodes for {PARTITION_SECONDS:g} s: choose a longer --interval")
+    if part and interval <= local_run.PARTITION_SECONDS:
+        raise usage(f"--partition isolates nodes for {local_run.PARTITION_SECONDS:g} s: choose a longer --interval")
     try:
         settings.kills()
     except PlanError as error:
@@ -188,7 +188,7 @@ def local(
     print_progress(f"seed {settings.seed}")
     try:
         with signals.installed():
-            record = run(settings, print_progress)
+            record = local_run.run(settings, print_progress)
     except signals.Stopped as stopped:
         # The exit code that a shell reports for a process that this signal has killed.
         return 128 + stopped.number

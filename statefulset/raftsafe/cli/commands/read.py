@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from raftsafe.cli import answers, arguments, options, parsing, printing
-from raftsafe.client import appliers, attributes, canaries, expiries, rotations
+from raftsafe.client import attributes
 from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import ClientError, usage
 from raftsafe.model.api import queries, routes
@@ -19,6 +19,7 @@ from raftsafe.model.api.answers import Secret
 from raftsafe.terminal import hints, output
 lazy from raftsafe.cli.input import kubernetes
 lazy from raftsafe.cli.usage import unused as unused_secrets
+lazy from raftsafe.client import appliers, canaries, expiries, rotations
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client

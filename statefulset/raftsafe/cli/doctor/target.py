@@ -8,7 +8,7 @@ from raftsafe.client import discovery
 from raftsafe.client.connection import ClusterOptions, Connection
 from raftsafe.client.errors import USAGE, ClientError
 from raftsafe.terminal import output
-lazy from raftsafe.client.tunnel import open_kubeconfig
+lazy from raftsafe.client import tunnel
 
 if TYPE_CHECKING:
     from raftsafe.kube.kubeconfig import KubeconfigUser
@@ -50,7 +50,7 @@ def find_target(env: Mapping[str, str], uid: int, cluster: ClusterOptions) -> Ta
         if error.exit_code == USAGE:
             raise
 
-        return Target(cluster, error, open_kubeconfig(discovery.kubeconfig(env), cluster))
+        return Target(cluster, error, tunnel.open_kubeconfig(discovery.kubeconfig(env), cluster))
     if store.notice:
         output.note(store.notice)
     return Target(cluster, store, store.tunnel.user if store.tunnel is not None else None)

@@ -20,12 +20,12 @@ from raftsafe.cli.input import files
 from raftsafe.client.advice import input_notes
 from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import reading, usage
-from raftsafe.model import patterns
 from raftsafe.model.api.answers_changes import Written
 from raftsafe.model.errors import Rejected
 from raftsafe.sidecar.wire import names
 from raftsafe.terminal import output, reader
 lazy from raftsafe.cli.input import env_file, json_file, prompt
+lazy from raftsafe.model import patterns
 
 source_options = options.combine(
     click.option(

@@ -13,7 +13,8 @@ from raftsafe.cli.arguments import FIELD_NAME_RULE
 from raftsafe.client.errors import REFUSED, ClientError, reading, usage
 from raftsafe.sidecar.settings import saved_text
 from raftsafe.sidecar.wire import names
-from raftsafe.terminal import reader, structure
+from raftsafe.terminal import reader
+lazy from raftsafe.terminal import structure
 
 MAX_VALUES_BYTES: Final = names.MAX_SECRET_BYTES
 MAX_FIELDS_FILE_BYTES: Final = 8 << 20

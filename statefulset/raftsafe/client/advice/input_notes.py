@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from raftsafe.client.advice.note import SUSPICIOUS_VALUE, Note
-from raftsafe.model import patterns
 from raftsafe.sidecar.wire import names
+lazy from raftsafe.model import patterns
 
 PLACEHOLDER_NOTE: Final = "is a placeholder that was not filled in; `envsubst` fills in those like ${NAME}"
 _PLACEHOLDER: Final = re.compile(rb"\s*(?:\$\{\w+\}|\{\{-?\s*\.[\w.]+\s*-?\}\})\s*")
@@ -67,6 +67,8 @@ def _is_whole_secret(value: bytes) -> bool:
 
 def about_patterns(generated: Mapping[str, str]) -> Iterator[Note]:
     """Warn of the patterns, given by field, whose values are easy to guess or probably not what was meant."""
+    if not generated:  # most writes have none, and `patterns` is slow to import
+        return
     for text in patterns.weak(generated):
         yield Note("WeakPattern", text, names_secret=False)
     for text in patterns.literal_syntax(generated):
