@@ -13,8 +13,6 @@ import os
 from typing import Final
 lazy import traceback  # `safe` imports this module on every start
 
-from raftsafe.sidecar.wire import sentences
-
 DOCS: Final = "docs"
 """The location of the manual, which hints use as a prefix for its pages."""
 NEW_VOLUME: Final = (
@@ -86,8 +84,8 @@ class Retry(SafeError):
 
     def unsure(self) -> Retry:
         """Return a copy which says that the change may still be applied, because a leader may have logged it."""
-        words = sentences.NO_ANSWER
-        message = self.message if words in self.message else f"{self.message}; the cluster {words}"
+        is_unsure = self.subcode == UNKNOWN_OUTCOME
+        message = self.message if is_unsure else f"{self.message}; the cluster did not answer in time"
         hint = "the change may have been applied, or may be applied later: check before you retry"
         return Retry(message, code=self.code, hint=hint, after=self.after, subcode=UNKNOWN_OUTCOME)
 

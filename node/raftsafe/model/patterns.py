@@ -225,11 +225,6 @@ def has_negated_set(pattern: str) -> bool:
     return any(_is_negated(item[1]) for item in _ITEM.finditer(pattern))
 
 
-def is_misread_by_older_nodes(pattern: str) -> bool:
-    """Return whether releases before 0.4.0 give the pattern another meaning."""
-    return has_negated_set(pattern) or _BASE64.fullmatch(pattern) is not None
-
-
 def is_misgenerated(pattern: str, value: bytes) -> bool:
     """Return whether the value fits the pattern only if `[^...]` is read as a list of the allowed characters."""
     return _fits(pattern, value, negation=False) and not _fits(pattern, value, negation=True)

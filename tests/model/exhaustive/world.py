@@ -13,7 +13,7 @@ from multidict import CIMultiDict
 
 from raftsafe.model.api import requests, routes
 from raftsafe.model.errors import Rejected
-from raftsafe.node.api import apply, backup, context, restore, rotate, secrets, values
+from raftsafe.node.api import apply, backup, context, restore, rotate, secret_reads, secrets, values
 from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.api.audit import AdminAudit
 from raftsafe.node.api.limits import RequestLimits
@@ -40,7 +40,7 @@ HANDLERS = {
     routes.PATCH_SECRET.action: values.patch,
     routes.APPLY.action: apply.apply,
     routes.GRANTS.action: secrets.grants,
-    routes.HISTORY.action: secrets.history,
+    routes.HISTORY.action: secret_reads.history,
     routes.ROLLBACK.action: secrets.rollback,
     routes.RESTORE.action: restore.restore,
     routes.DELETE_SECRET.action: secrets.delete,

@@ -239,3 +239,10 @@ def test_unexpected_exception_is_reported_without_its_message(
     logged = caplog.text + capsys.readouterr().err
     assert "hunter2" not in logged
     assert "ValueError at test_main.py:" in logged
+
+
+def test_node_is_imported_before_it_sets_anything_up(env: dict[str, str]) -> None:
+    """A stop signal would otherwise have to wait for the import, which blocks the event loop."""
+    done = run(**env | {"PYTHONPROFILEIMPORTTIME": "1", "SAFE_LEVEL_AFTER": "-1"})
+    assert "SAFE_LEVEL_AFTER must be" in done.stderr
+    assert "raftsafe.node.app" in done.stderr.split()

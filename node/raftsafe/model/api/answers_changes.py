@@ -47,9 +47,6 @@ class InProgress(Answer, frozen=True, kw_only=True, omit_defaults=True):
     without_overlap: Annotated[
         tuple[str, ...], doc("The first few replaced fields that have no overlap, because they are not generated.")
     ] = ()
-    shares_window: Annotated[
-        bool, doc("Below level 12: the version that applications keep has the validity window of the newest.")
-    ] = False
     outside_window: Annotated[bool, doc("Neither the applier nor applications get the version at this time.")] = False
     valid_from_ms: Annotated[int, doc("The version that waits is not valid before this time.")] = 0
     outlasts_expiry: Annotated[bool, doc("The replaced value stays valid for its overlap, even if it expires.")] = False

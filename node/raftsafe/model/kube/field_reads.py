@@ -13,7 +13,7 @@ from typing import Final
 
 from raftsafe.model.field_changes import Reading
 from raftsafe.model.kube import pods, weight
-from raftsafe.model.kube.pod import AnyPod, Pod, decode
+from raftsafe.model.kube.pod import Pod
 from raftsafe.sidecar.settings import render_rules, replacement
 from raftsafe.sidecar.settings.render_rules import ALL_FIELDS, RenderRule
 from raftsafe.sidecar.settings.replacement import Replacement, Volume
@@ -58,9 +58,8 @@ class FieldReads:
         return FieldReads(light, self.private & {secret})
 
 
-def parse(pod: AnyPod, store: str) -> FieldReads:
+def parse(pod: Pod, store: str) -> FieldReads:
     """Return what a Pod object gets through its sidecars of this store."""
-    pod = decode(pod)
     settings = tuple(tuple(env.get(name, "") for name in _SETTINGS) for env in pods.environments(pod, store))
     mounted = frozenset(_mounted_paths(pod) if len(settings) <= _MAX_SIDECARS else ())
     size = sum(len(text) + 1 for texts in (*settings, mounted) for text in texts)

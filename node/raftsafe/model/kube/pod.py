@@ -283,7 +283,7 @@ class Pod(Part, frozen=True):
 
 
 AnyPod = Pod | Mapping[str, Any]
-"""Released functions also accept a pod as the API server returns it."""
+"""A decoded pod, or one as the API server returns it, for a caller that reads only one thing of it."""
 
 
 def decode(pod: AnyPod) -> Pod:

@@ -12,7 +12,7 @@ from typing import Any, Final
 from raftsafe.model.errors import UNKNOWN_OUTCOME, Rejected, Retry
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.kube.reviews import User
-from raftsafe.sidecar.wire import names, sentences
+from raftsafe.sidecar.wire import names
 
 DEADLINE_MARGIN_SECONDS = 0.25
 """Subtracted from the time left, so that an inner operation times out first and can report its own cause."""
@@ -89,7 +89,7 @@ class RequestContext:
 def deadline_error() -> Retry:
     """Return the error for a request that has timed out."""
     return Retry(
-        f"the request did not complete {sentences.PAST_DEADLINE}; a change may still take effect",
+        "the request did not complete within its deadline; a change may still take effect",
         hint="resend it with the same Idempotency-Key: the change is applied only once, even if this attempt succeeded",
         after=1.0,
         subcode=UNKNOWN_OUTCOME,

@@ -25,7 +25,6 @@ from raftsafe.model.api.requests import Ignored, Request
 from raftsafe.model.attributes import NAMES
 from raftsafe.model.basic import MAX_INT
 from raftsafe.model.errors import UNKNOWN_KEY, UNKNOWN_QUERY, Rejected
-from raftsafe.sidecar.wire import sentences
 
 STRINGS_PER_CHECK: Final = 64
 """While searching a list of strings for the invalid one, this many are validated in one call."""
@@ -48,7 +47,9 @@ def query[R: Request](kind: type[R], request: web.BaseRequest) -> R:
     fields = _field_types(kind)
     if len(given) != len(request.query) or not given.keys() <= fields.keys():
         keys = ", ".join(fields) or "none"
-        raise Rejected(f"{sentences.UNKNOWN_QUERY}, or one twice", hint=f"valid keys: {keys}", subcode=UNKNOWN_QUERY)
+        raise Rejected(
+            "the query has a key that does not exist, or one twice", hint=f"valid keys: {keys}", subcode=UNKNOWN_QUERY
+        )
     if any(len(text) > kind.longest for text in given.values()):
         raise Rejected("a query parameter is too long", hint=f"at most {kind.longest} characters")
     return _decode(kind, {key: _convert_parameter(fields[key], key, text) for key, text in given.items()}, "the query")
@@ -132,7 +133,7 @@ def _decode[R: Request](kind: type[R], value: dict[str, Any], source: str) -> R:
     if decoded is not None:
         return decoded
     if not value.keys() <= _field_types(kind).keys():
-        raise Rejected(f"{source} {sentences.UNKNOWN_KEY}", hint=_keys_hint(kind), subcode=UNKNOWN_KEY)
+        raise Rejected(f"{source} has a key that does not exist", hint=_keys_hint(kind), subcode=UNKNOWN_KEY)
     raise next(_object_errors(kind, value), Rejected(f"{source} is not valid", hint="see /v1/openapi.json"))
 
 
@@ -245,7 +246,9 @@ def _value_errors(shape: _DeclaredType, value: Any, key: str, number: int = 0, n
     if container is None and issubclass(shape.base, Request):
         within = shape.notes.get("within", key).format(number=number)
         if not isinstance(value, dict) or not value.keys() <= _field_types(shape.base).keys():
-            yield Rejected(within + sentences.UNKNOWN_NESTED_KEY, hint=_keys_hint(shape.base), subcode=UNKNOWN_KEY)
+            yield Rejected(
+                f"{within}: expected an object with known keys", hint=_keys_hint(shape.base), subcode=UNKNOWN_KEY
+            )
         for fault in _object_errors(shape.base, value):
             yield Rejected(f"{within}: {fault.message}", code=fault.code, hint=fault.hint, subcode=fault.subcode)
     elif (container, type(value)) in ((dict, dict), (tuple, list)) and value:

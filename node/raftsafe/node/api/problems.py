@@ -100,7 +100,7 @@ def from_http(error: web.HTTPException) -> SafeError:
     """Convert an error from aiohttp, such as an unknown route, to one of ours. The message never quotes the path."""
     if error.status == 404:
         hint = "see /v1/openapi.json for the routes"
-        return Rejected(sentences.NO_ROUTE, code="not_found", hint=hint, subcode=UNKNOWN_ROUTE)
+        return Rejected("there is no such route", code="not_found", hint=hint, subcode=UNKNOWN_ROUTE)
     if error.status == 405:
         return WrongMethod(error.headers.get("Allow", ""))
     if error.status == 413:

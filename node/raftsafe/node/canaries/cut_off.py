@@ -4,8 +4,8 @@ Such a pod can neither try the version nor fail with it, so its silence is no ev
 end, and no time limit undoes it, until the pod reconnects or is deleted. A real failure still undoes it, and the user
 can promote or undo it. A bystander (bystanders.py) delays nothing.
 
-Beside its report, each node announces the digests of its connected pods. A node before 0.7.0 does not, and no pod
-counts as cut off while one is a member.
+Beside its report, each node announces the digests of its connected pods. Until every node has done so,
+no pod counts as cut off.
 """
 
 import math

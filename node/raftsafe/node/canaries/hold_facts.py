@@ -1,6 +1,6 @@
 """Tells the leader of a canary about the pods with `hold=yes`. holds.py decides from that. Pure.
 
-A report's fields are released and cannot grow, so each node announces a Holds beside it.
+Each node announces a Holds beside its report.
 """
 
 import contextlib

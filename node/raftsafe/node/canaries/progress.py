@@ -114,13 +114,6 @@ class CanaryProgress:
         self._excused: set[tuple[str, int]] = set()
         """The (pod, at_ms) of each departure that Kubernetes has explained. Nodes keep reporting it as LOST."""
 
-    def decide(
-        self, record: Record, by_node: Mapping[str, CanaryReport | None], now: float, evidence: Evidence = NO_EVIDENCE
-    ) -> Admission | Rollback | None:
-        """Return the result of `next_step` in its released form."""
-        step = self.next_step(record, by_node, now, evidence)
-        return Rollback(step.why) if isinstance(step, Undo) else step
-
     def next_step(
         self, record: Record, by_node: Mapping[str, CanaryReport | None], now: float, evidence: Evidence = NO_EVIDENCE
     ) -> Admission | Undo | None:

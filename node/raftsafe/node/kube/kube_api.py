@@ -19,7 +19,6 @@ from raftsafe.node.kube import reviews
 from raftsafe.node.kube.own_token import OwnToken
 from raftsafe.node.kube.reviews import Right, TokenReview, User
 from raftsafe.node.settings import MAX_TOKEN
-from raftsafe.sidecar.wire import sentences
 
 REQUEST_TIMEOUT_SECONDS: Final = 3.0
 """The timeout of one request. The API server answers a review from memory in a few milliseconds."""
@@ -259,7 +258,7 @@ def _describe_error_status(status: int, headers: Mapping[str, str]) -> tuple[str
         after = min(60.0, max(0.0, float(headers.get("Retry-After", 0))))
     if status == 401:
         cause = "it rejects this node's own token, as after a change of issuer or signing key"
-        return f"{sentences.RETURNED_401}: {cause}", after, NODE_TOKEN_REJECTED
+        return f"it returned 401: {cause}", after, NODE_TOKEN_REJECTED
     if status == 403:
         return f"it returned {status}: this node is not authorized; bind system:auth-delegator to it", after, ""
     return f"it returned {status}", after, ""

@@ -7,8 +7,8 @@ fits into one sector, which a disk writes atomically.
     mark = length (1) | msgpack (member, segment, end of the records, file size), padded with zeros | crc32 (4)
 
 The segment and size are synced before anything that depends on them is acknowledged. The end of the records is written
-after each batch, and synced once a second. Releases before 0.3.0 ignore the file, so that it then describes an older
-segment.
+after each batch, and synced once a second. The file may describe an older segment, because releases before 0.3.0 wrote
+the volume without updating it.
 """
 
 import errno

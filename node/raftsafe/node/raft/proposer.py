@@ -266,7 +266,7 @@ class Proposer:
     def _timeout_error(self) -> Retry:
         if not self.core.has_quorum:
             return self._no_quorum_error()
-        return Retry(f"the cluster {sentences.NO_ANSWER}", hint="try again", subcode=UNKNOWN_OUTCOME)
+        return Retry("the cluster did not answer in time", hint="try again", subcode=UNKNOWN_OUTCOME)
 
     def _no_quorum_error(self) -> Retry:
         """Build the error for a request that cannot reach a majority of the voters."""

@@ -14,8 +14,7 @@ That commit must be recent, or the others may have lost a disk since. So a pause
 reported its commit index, and a report that is read after the pause's deadline does not count.
 
 A member that cannot write receives only one window of entries, which may end before the purge. It then takes the
-leader's snapshot instead of its own state. Leaders before 0.6.0 ignore "out_of_space", so that a pause succeeds only
-with an ordinary write.
+leader's snapshot instead of its own state.
 
 A leader hands over before it pauses. The member that leads during the pause appends an empty entry, so that there is
 one to commit.

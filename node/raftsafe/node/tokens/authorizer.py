@@ -27,7 +27,6 @@ from raftsafe.node.settings import MAX_TOKEN
 from raftsafe.node.tokens.answer_cache import AnswerCache
 from raftsafe.node.tokens.api_queue import ApiQueue
 from raftsafe.node.tokens.verify import Verifier
-from raftsafe.sidecar.wire import sentences
 
 ALLOWED_TTL_SECONDS: Final = 10.0
 """How long an accepted token or a granted permission is cached. The API server caches tokens for as long."""
@@ -196,7 +195,7 @@ class Authorizer:
             reason = error.reason
             subcode = error.subcode
         raise Retry(
-            f"the API server {sentences.CANNOT_CHECK}{reason}",
+            f"the API server cannot check permissions: {reason}",
             hint=f"try again; in an emergency, use the admin socket in a store pod: see {DOCS}/access.md",
             after=1.0,
             subcode=subcode,

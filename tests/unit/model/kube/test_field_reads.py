@@ -6,6 +6,7 @@ import pytest
 
 from raftsafe.model.field_changes import FieldChanges, Reading
 from raftsafe.model.kube import field_reads
+from raftsafe.model.kube.pod import decode
 
 from ....e2e.charts.manifests import from_key, mount, replacing, secret_volume
 from ...control.injector.webhook import injected, pod
@@ -18,7 +19,7 @@ def reading(annotations, secret="shop/db", volume=None, **container):
     spec |= {} if volume is None else {"volumes": [secret_volume("files", "db", **volume)]}
     created = injected(pod(annotations, **spec))
     created["metadata"]["namespace"] = "shop"
-    found = field_reads.parse(created, "").of(secret)
+    found = field_reads.parse(decode(created), "").of(secret)
     return "".join(sorted(found.named)) + "*" * found.gets_all
 
 

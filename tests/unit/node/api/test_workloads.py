@@ -1,4 +1,4 @@
-"""The responses and permissions of the explain, rollout and sidecars routes. The tests of raftsafe.node.delivery cover which
+"""The responses and permissions of the explain, rollout and sidecars routes. The tests of delivery cover which
 pods count in a rollout.
 """
 

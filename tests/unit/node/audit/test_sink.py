@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from raftsafe.cli.audit.chain import verify_lines
 from raftsafe.model.errors import Fatal
 from raftsafe.node.audit import sink as module
 from raftsafe.node.audit.chain import Chain, ChainPosition, hash_of
 from raftsafe.node.audit.sink import AppendFile, Output, Sink
 
 from .... import waiting
+from ...cli.audit.lines import verify_lines
 
 KEY = bytes(32)
 

@@ -114,4 +114,4 @@ def test_another_store_cannot_decrypt_the_backup(made: Made) -> None:
     for keys in (StoreKeys(RootKey(bytes(32)), "test"), StoreKeys(ROOT, "another")):
         with pytest.raises(Rejected, match="root key was retired, another store created it") as caught:
             BackupReader(keys.unwrap).feed(made.backup())
-        assert "--key" in caught.value.hint
+        assert "--recovery-key" in caught.value.hint

@@ -43,7 +43,7 @@ async def scenario(trio, volume):
     await trio.eventually(lambda: first.core.state.disk_ok and first.status().ready)
     for node in trio.nodes.values():
         await node.read_barrier(20.0)
-        assert set(done) <= node.machine.seen.keys(), raftsafe.node.settings.name
+        assert set(done) <= node.machine.seen.keys(), node.settings.name
     return done
 """
 

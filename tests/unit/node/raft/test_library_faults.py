@@ -1,6 +1,6 @@
 """Why each part of pysyncobj is replaced: every test runs the released library and asserts its fault.
 
-Nothing of raftsafe.node.raft takes part. The tests supply only the network and the clock, through the library's Transport
+None of our Raft takes part. The tests supply only the network and the clock, through the library's Transport
 interface and its time function. Raft has to be safe when messages are lost, delayed or duplicated. Each docstring names
 our replacement, and tests/model/simulation/breakages.py shows that the simulator notices such faults in our code.
 """

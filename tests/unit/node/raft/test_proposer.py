@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 
-from raftsafe.client.retries import UNKNOWN_OUTCOME_MESSAGES
 from raftsafe.model.errors import UNKNOWN_OUTCOME, Retry
 from raftsafe.node.raft.transport import PeerTransport
 
@@ -36,8 +35,7 @@ async def refusal(request: Any) -> tuple[str, bool]:
     """The code, and whether `safe` takes it to mean that the change may have been made."""
     with pytest.raises(Retry) as caught:
         await request
-    unsure = any(words in caught.value.message for words in UNKNOWN_OUTCOME_MESSAGES)
-    assert unsure == (caught.value.subcode == UNKNOWN_OUTCOME)
+    unsure = caught.value.subcode == UNKNOWN_OUTCOME
     assert not (unsure and "nothing was changed" in caught.value.hint)
     return caught.value.code, unsure
 

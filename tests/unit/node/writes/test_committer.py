@@ -6,7 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftsafe.model.errors import Retry
+from raftsafe.model.errors import LEVEL_TOO_LOW, Retry
+from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.node.audit.audit_log import NodeAudit
 from raftsafe.node.audit.results import changed_secrets
 from raftsafe.node.base.clock import SystemClock
@@ -178,3 +179,13 @@ def test_audit_fields_copy_what_became_of_a_change_in_progress():
     first = {"secret": NAME, "version": 2, "in_progress": outcome}
     assert [change.audit_fields() for change in changed_secrets(single)] == [first]
     assert [change.audit_fields() for change in changed_secrets(batch)] == [first, {"secret": "shop/new", "version": 1}]
+
+
+async def test_only_the_rise_is_committed_below_the_lowest_writable_level(member):
+    member.store._state.level = LOWEST_WRITABLE - 1
+    with pytest.raises(Retry) as refused:
+        await member.committer.commit(put(), EVENT)
+    assert (refused.value.subcode, member.store.get(NAME)) == (LEVEL_TOO_LOW, None)
+    rise = commands.RaiseLevel(**origin(), level=LOWEST_WRITABLE, release=RELEASES[LOWEST_WRITABLE])
+    assert (await member.committer.commit(rise, None)).ok
+    assert (await member.committer.commit(put(), EVENT)).ok
