@@ -6,7 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftsafe.model.levels import Level
 from raftsafe.node.canaries.consumers import ConsumerFinder
 from raftsafe.sidecar.wire.messages import Report
 
@@ -19,7 +18,6 @@ class Kubernetes:
     def __init__(self, node):
         self.node, self.lists, self.spec = node, defaultdict(list), {"replicas": 2}
         self.status, self.permits_restarts, self.permits_evictions = 200, True, True
-        self.level = Level.FIRST_PODS
 
     async def request(self, method, path, most):
         items = self.lists.get(path.partition("?")[0].rpartition("/")[2])
@@ -72,7 +70,7 @@ class Kubernetes:
 @pytest.fixture
 def kubernetes(server, safe):
     api = Kubernetes(server.node)
-    finder = ConsumerFinder(api, "", SimpleNamespace(now=lambda: 0.0, wall_ms=lambda: 3_600_000), lambda: api.level)
+    finder = ConsumerFinder(api, "", SimpleNamespace(now=lambda: 0.0, wall_ms=lambda: 3_600_000))
     vars(server.node.services)["find_consumers"] = finder.find
     assert safe("put", NAME, "--for", "*/api", stdin=b"one").code == 0
     return api

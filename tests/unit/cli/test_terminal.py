@@ -10,7 +10,11 @@ import pytest
 
 from ...fakes.safe_command import IN_SHELL, INSTALLED, shell
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    # The fake store has a thread, but each child takes no lock before it becomes `safe`.
+    pytest.mark.filterwarnings("ignore:.*use of forkpty:DeprecationWarning"),
+]
 
 
 def at_a_terminal(safe, args: list[str], typed: list[tuple[bytes, bytes]]) -> tuple[int, bytes]:

@@ -144,7 +144,7 @@ def test_a_change_that_may_have_been_made_is_remembered():
     """Whatever the last attempts say: a refusal for want of a quorum is no word on what was sent before."""
     for failure, unsure in (
         (Failure("lost", SERVERS[0], "timed out"), True),
-        (Failure("answered", SERVERS[0], str(deadline_error())), True),
+        (Failure("answered", SERVERS[0], str(deadline_error()), subcode=deadline_error().subcode), True),
         (answered(SERVERS[0]), False),
         (unreachable(SERVERS[0]), False),
     ):

@@ -161,7 +161,7 @@ def _record_applications(
             _record_notification_state(result, name, receipt)
         if (consumer is not None and consumer.ready is False) or (pod.pinned and pod.well is False):
             result.unknown.append(f"whether {name} works with version {result.newest}: it is not healthy")
-        if not _record_proof(result, name, _facts_with_newest(pod, consumer)) and (receipt or pod.notify_kind):
+        if not _record_proof(result, name, _facts_with_newest(pod, receipt, consumer)) and (receipt or pod.notify_kind):
             unproven.append(name)
     if unproven and result.newest > 1:
         result.unknown.append(
@@ -170,9 +170,11 @@ def _record_applications(
         )
 
 
-def _facts_with_newest(pod: Standing, consumer: Consumer | None) -> PodFacts:
+def _facts_with_newest(pod: Standing, receipt: Sidecar | None, consumer: Consumer | None) -> PodFacts:
     """Return the facts of a pod that has the newest version. If it is pinned, it has started with that."""
     facts = evidence.facts_of(pod, consumer)
+    if not facts.notify and receipt is not None and receipt.notified:  # only its receipt shows that it is notified
+        facts = facts._replace(notify="sent")
     has_started = pod.pinned or (consumer is not None and consumer.started_with_value)
     return facts._replace(started_with_value=has_started, names_secret=not pod.outside_canary)
 
@@ -259,7 +261,7 @@ def _used_newest_before_loss(pod: Standing, receipt: Sidecar | None, newest: int
     # Use a temporary result to find out whether anything shows that the application was not notified.
     scratch = VersionUsage(newest)
     _record_notification_state(scratch, full_name(pod), receipt)
-    return (pod.version or 0) >= newest and scratch.may_go and proof_of(_facts_with_newest(pod, None)).tries
+    return (pod.version or 0) >= newest and scratch.may_go and proof_of(_facts_with_newest(pod, receipt, None)).tries
 
 
 def _describe_init_pod(pod: Standing) -> str:

@@ -40,7 +40,6 @@ def cluster(kind="Deployment", annotations=RESTART, container=PROBED, without_pe
             "Pod shop/web-0 will not try the value: it reads the secret only at startup; add",
         ),
         ({"tries_at_startup": False}, cluster(), "it needs a sidecar of 0.4.0"),
-        ({"tries_at_startup": None}, cluster(), "store nodes of 0.4.0"),
         ({}, cluster(without_permission=["shop"]), "--restart-workloads"),
         ({}, cluster("Job"), "starts no Job"),
         ({}, cluster("StatefulSet", updateStrategy={"type": "OnDelete"}), "OnDelete"),

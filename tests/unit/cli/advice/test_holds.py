@@ -4,13 +4,10 @@ import json
 
 import pytest
 
-from raftsafe.cli.advice.canary_advice import ClusterView, PodDetails, advise
 from raftsafe.cli.advice.canary_notes import _describe_hold
 from raftsafe.cli.commands.seal import manifest
 from raftsafe.cli.sealing import seal
 from raftsafe.client.connection import Connection
-from raftsafe.client.decoding import decode
-from raftsafe.client.merge import Rollout
 from raftsafe.client.together import BackgroundCall
 from raftsafe.control.controller.safesecrets import reconcile
 from raftsafe.control.controller.safesecrets.secrets import SecretReconciler
@@ -19,7 +16,6 @@ from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import in_cluster
 from raftsafe.model.api.answers_consumers import Consumer, Consumers
 from raftsafe.model.attributes import KEPT
-from raftsafe.model.levels import Level
 from raftsafe.node.delivery import policy
 from raftsafe.node.store import commands
 from raftsafe.node.store.canary import FirstPod
@@ -39,8 +35,7 @@ UNVERIFIED = "cannot try the value first, so other workloads get it unverified d
 RECREATE = {"strategy": {"type": "Recreate"}}
 
 
-def add_web(kubernetes, replicas=1, kind="Deployment", notify="restart", holds=True, level=Level.AUTHORS, **spec):
-    kubernetes.level = level
+def add_web(kubernetes, replicas=1, kind="Deployment", notify="restart", holds=True, **spec):
     kubernetes.spec = {"replicas": replicas, **spec}
     for _ in range(replicas):
         kubernetes.add(notify=notify, verify=True, holds=holds)
@@ -107,7 +102,6 @@ for_each_obstacle = pytest.mark.parametrize(
         ({"kind": "StatefulSet"}, "its update stops all its pods"),
         ({"notify": "signal"}, "its running pods reload the value"),
         ({"holds": False}, "its sidecar is older than 0.10.0"),
-        ({"level": Level.PAUSES}, "a hold needs storage level 15"),
     ],
 )
 
@@ -144,7 +138,6 @@ def test_a_safesecret_names_what_cannot_be_held(kubernetes, api, server, tmp_pat
 
 def add_skipped_web(kubernetes, cause):
     if cause == "scaled to zero":
-        kubernetes.level = Level.AUTHORS
         kubernetes.add_workload("deployments", "web", replicas=0)
         annotations = kubernetes.lists["deployments"][0]["spec"]["template"]["metadata"]["annotations"]
         annotations["raftsafe.io/verify"] = "http GET http://127.0.0.1:8080/checkout hold=yes"
@@ -261,34 +254,6 @@ def test_a_safesecret_waits_for_the_canary_of_a_rotation_step(safe, kubernetes, 
         reconciler.reconcile(NAME)
     assert node.store.get(NAME).trying.version == step + 1
     assert version_of_cache(node).version == step
-
-
-def test_a_node_that_does_not_know_the_option_is_named(kubernetes):
-    add_web(kubernetes)
-    cluster = ClusterView({"payments/web-0": PodDetails(kubernetes.lists["pods"][0], ("Deployment", "web"), None)})
-    listed = Consumer(
-        namespace="payments",
-        pod="web-0",
-        kind="Deployment",
-        workload="web",
-        notify_kind="restart",
-        verifies=True,
-        pinned=True,
-    )
-    advice = advise(Rollout(NAME, 2, [], []), cluster, Consumers(consumers=(listed,)))
-    assert "a hold needs storage level 15" in "\n".join(advice.warnings)
-
-
-@pytest.mark.parametrize("sees_pod", [False, True])
-def test_such_a_node_is_named_unless_the_pod_is_seen_to_have_no_hold(kubernetes, sees_pod):
-    kubernetes.add(notify="restart", verify=True)
-    details = PodDetails(kubernetes.lists["pods"][0], ("Deployment", "web"), None)
-    cluster = ClusterView({"payments/web-0": details} if sees_pod else {})
-    listed = {"namespace": "payments", "pod": "web-0", "kind": "Deployment", "workload": "web"}
-    listed |= {"notify_kind": "restart", "verifies": True, "pinned": True}
-    advice = advise(Rollout(NAME, 2, [], []), cluster, decode({"consumers": [listed]}, Consumers, "safe-0"))
-    is_named = "a store node is older than 0.10.0" in "\n".join(advice.warnings)
-    assert is_named != sees_pod
 
 
 def test_a_workload_without_a_check_is_advised_to_hold(safe, kubernetes):

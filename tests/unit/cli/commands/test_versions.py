@@ -21,17 +21,18 @@ pytestmark = pytest.mark.slow
 
 def screen(safe, *args):
     """Exit code and everything shown, with a terminal as standard output and no standard input."""
-    child, descriptor = pty.fork()
-    if child == 0:
-        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-        os.execve(sys.executable, [sys.executable, "-m", "raftsafe.cli", *args], safe.env)
+    descriptor, terminal = pty.openpty()
+    command = [sys.executable, "-m", "raftsafe.cli", *args]
+    child = subprocess.Popen(command, env=safe.env, stdin=subprocess.DEVNULL, stdout=terminal, stderr=terminal)
+    os.close(terminal)
     shown = b""
     try:
         while data := os.read(descriptor, 4096):
             shown += data
     except OSError:
         pass
-    return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), shown
+    os.close(descriptor)
+    return child.wait(), shown
 
 
 def test_patch_changes_single_fields(safe, server, tmp_path):

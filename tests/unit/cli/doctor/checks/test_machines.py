@@ -108,8 +108,6 @@ def test_connected_member_with_a_silent_kubelet_needs_no_replacement() -> None:
     [
         ({"control": [pod("c", "m0", SAFE_REPLACE_AFTER="2h")]}, "replaces safe-2 after 2h of NotReady, if"),
         ({"control": [pod("c", "m0", SAFE_REPLACE_AFTER="off")]}, "will not replace safe-2: --replace-after is off"),
-        ({"control": [pod("c", "m0", image="control:0.2.0")]}, "does not replace members"),
-        ({"control": [pod("c", "m0", image=f"control:0.2.0@sha256:{64 * 'a'}")]}, "does not replace members"),
         ({"replacement": {"safe-2": "No machine is free."}}, "safe-control reports: No machine is free ->"),
         ({"replacement": {"safe-2": "outdated"}, "control": [pod("c", "m2")]}, "No replica of safe-control is running"),
         ({"replacement": Unknown("no")}, "you may not read its ConfigMap safe-replacement"),

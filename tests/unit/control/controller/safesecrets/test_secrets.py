@@ -262,15 +262,6 @@ def test_rotation_of_a_safesecret_with_a_pause_does_not_pause(look: Any, admit: 
     assert look().startswith("True Stored") and node.store.get("shop/db").trying is None
 
 
-@pytest.mark.level(Level.FIRST_PODS)
-def test_store_that_cannot_pause_gets_the_value_only_once_it_can(look: Any, server: Any, store: Store) -> None:
-    store._timeout = 0.5  # the client retries until then
-    assert look(b"three", pause=True).startswith("False Unavailable: ") and "level 14" in look()
-    assert server.node.value("shop/db") == {"pw": b"two"}
-    server.call(server.node.raft.raise_level())
-    assert "is in a paused canary" in look()
-
-
 def test_status_says_when_a_canary_starts_later(look: Any) -> None:
     assert "the canary does not start before 2099-01-01T00:00:00Z" in look(b"three", notBefore="2099-01-01")
     assert "does not start" not in look(b"four", notBefore="2020-01-01")
