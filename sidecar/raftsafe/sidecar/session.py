@@ -15,7 +15,6 @@ import enum
 from collections.abc import Mapping
 from typing import Any, Final
 
-from raftsafe.sidecar import init_run
 from raftsafe.sidecar.actions import (
     Action,
     Close,
@@ -44,6 +43,7 @@ from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names, reasons
 from raftsafe.sidecar.wire.protocol import VERSIONS
+lazy from raftsafe.sidecar import init_run
 
 GREETING_TIMEOUT_SECONDS: Final = 5.0
 """Time allowed from HELLO to WELCOME. A node may wait 2 s for a log index before it answers."""

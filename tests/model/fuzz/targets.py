@@ -90,7 +90,7 @@ def server_end(data: bytes) -> None:
     assert not heard or isinstance(heard[0], m.Hello)
     for message in heard:
         if isinstance(message, m.Receipt):
-            assert m.Receipt.from_body(message.to_body(), protocol.version) == message
+            assert m.Receipt.from_body(message.to_body()) == message
         else:
             assert m.FROM_CLIENT[message.TYPE].from_body(message.to_body()) == message
 

@@ -24,21 +24,19 @@ from typing import Final
 
 import msgpack
 
-from raftsafe.sidecar import child_process
-from raftsafe.sidecar.child_process import ChildError
 from raftsafe.sidecar.files.generations import Generations, RenderedFile
 from raftsafe.sidecar.files.manifest import RAW, paths_collide
 from raftsafe.sidecar.files.room import VolumeCapacity
-from raftsafe.sidecar.render import foreign, formats
-from raftsafe.sidecar.render.formats import RemovedSecretError, RenderError
 from raftsafe.sidecar.render.plan import OUTDATED_CHECKSUM, RenderPlan
 from raftsafe.sidecar.settings.render_rules import ENVIRON, MAX_TEMPLATE_CHARACTERS, REPLACED, TEMPLATE, RenderRule
 from raftsafe.sidecar.settings.replacement import Volume
 from raftsafe.sidecar.wire.messages import Secret
 from raftsafe.sidecar.wire.names import MAX_SECRETS
+lazy from raftsafe.sidecar import child_process
+lazy from raftsafe.sidecar.render import foreign, formats, replaced
 lazy from raftsafe.sidecar.render import inputs as template_inputs
-lazy from raftsafe.sidecar.render import replaced
 lazy from raftsafe.sidecar.render.crashes import Crashes
+lazy from raftsafe.sidecar.render.formats import RemovedSecretError, RenderError
 lazy from raftsafe.sidecar.settings import saved_text
 
 TEMPLATES_TIMEOUT_SECONDS: Final = 60.0
@@ -396,7 +394,7 @@ async def _render_in_child(plan: RenderPlan, own_namespace: str) -> RenderPlan:
     result = _without_templates(plan)
     try:
         answer = await child_process.run("raftsafe.sidecar.render.template", request, TEMPLATES_TIMEOUT_SECONDS)
-    except ChildError as error:
+    except child_process.ChildError as error:
         if len(plan.templates) > 1:
             return await _render_separately(plan, own_namespace)
         [(path, _, _)] = plan.templates
