@@ -115,7 +115,7 @@ def _log(count: int) -> Iterator[bytes]:
 
 def exposure(plan: Plan, said: Callable[[str], None]) -> list[Line]:
     said(f"exposure: {plan.lines} lines through a pipe")
-    command = [*programs.command("safe"), "audit", "exposure", "-", "--machine", "worker-7", "--offline", "--json"]
+    command = [*programs.command("safe"), "audit", "exposure", "-", "--node", "worker-7", "--offline", "--json"]
     process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert process.stdin is not None and process.stdout is not None
     began = time.monotonic()

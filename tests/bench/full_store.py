@@ -160,7 +160,7 @@ def main():
                 lambda status: healthy(status) and not any(one["disk"]["erasing"] for one in status.values())
             )
         with store.step("back up and verify"):
-            store.must("backup", "save", backup, "--prove")
+            store.must("backup", "save", backup, "--verify")
         disk = store.status()[store.names[0]]["disk"]
         snapshot = max(store.folders.node_data(store.names[0]).glob("snapshot-*.rss")).stat().st_size
         print(f"{secrets} secrets; snapshot {snapshot / MIB:.0f} MiB; backup {backup.stat().st_size / MIB:.0f} MiB")

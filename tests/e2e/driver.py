@@ -303,8 +303,8 @@ class Driver:
     def _safe(
         self, *arguments: str, stdin: bytes = b"", seconds: float = 2 * PATIENCE, account: str = f"{APP}/admin"
     ) -> tuple[int, str, str]:
-        command = [*self.program, "--context", self.login.context, "--namespace", STORE]
-        command += [*(["--as-serviceaccount", account] if account else []), *arguments]
+        command = [*self.program, "--context", self.login.context, "--store-namespace", STORE]
+        command += [*(["--as-service-account", account] if account else []), *arguments]
         done = subprocess.run(command, input=stdin, capture_output=True, timeout=seconds, check=False)
         return done.returncode, done.stdout.decode(), done.stderr.decode()
 
@@ -333,7 +333,7 @@ class Driver:
         """As a person does, in a shell where this store is the one that `safe` asks."""
         safe, context = shlex.join(self.program), shlex.quote(self.login.context)
         script = f"""
-            safe() {{ {safe} --context {context} --as-serviceaccount {APP}/admin "$@"; }}
+            safe() {{ {safe} --context {context} --as-service-account {APP}/admin "$@"; }}
             kubectl() {{ command kubectl --context {context} "$@"; }}
             {command}"""
         done = subprocess.run(["/bin/sh", "-c", script], capture_output=True, text=True, timeout=PATIENCE, check=False)

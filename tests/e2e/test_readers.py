@@ -146,12 +146,12 @@ def test_a_pod_with_a_grant_but_no_reference(shop: Namespace) -> None:
 def test_the_stores_roles(shop: Namespace) -> None:
     def revealed(account: str) -> set[str]:
         command = ("get", f"{shop.name}/moved", "--reveal", "--field", "password")
-        return values_in(shop.store.safe("--as-serviceaccount", account, *command).stdout)
+        return values_in(shop.store.safe("--as-service-account", account, *command).stdout)
 
     viewer, editor, revealer = (account_with(shop, f"raftsafe-{role}") for role in ("viewer", "editor", "revealer"))
     assert [revealed(each) for each in (viewer, editor, revealer)] == [set(), set(), {IN_STORE}]
     shop.create(pod("editors", INJECT, account="raftsafe-editor"))
-    shop.safe("--as-serviceaccount", editor, "grant", f"{shop.name}/moved", editor)
+    shop.safe("--as-service-account", editor, "grant", f"{shop.name}/moved", editor)
     shop.wait("the editor's pod has the value", lambda: values_in(seen_by(shop, "editors")) == {IN_STORE})
 
 

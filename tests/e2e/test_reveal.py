@@ -101,7 +101,7 @@ def doctor_says_of(space: Namespace, role: str, check: str) -> dict[str, str]:
 @pytest.mark.parametrize("role", REVEALS)
 def test_role(shop: Namespace, strict: bool, role: str) -> None:
     reveals = REVEALS[role][strict]
-    as_role = ("--as-serviceaccount", f"{shop.name}/{role}")
+    as_role = ("--as-service-account", f"{shop.name}/{role}")
     read = shop.store.safe(*as_role, "get", f"{shop.name}/key", "--reveal", "--timeout", "60")
     assert (read.returncode, read.stdout) == ((0, VALUE) if reveals else (1, "")), read.stderr
     if strict and not reveals:

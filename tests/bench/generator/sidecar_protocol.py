@@ -12,10 +12,10 @@ import msgpack
 from raftsafe.sidecar.session import AGENT
 from raftsafe.sidecar.wire import frames
 from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.protocol import VERSIONS
 
 from .conversation import StreamEnded, Totals
 
-VERSIONS: Final = (1, 2, 3)
 LENGTH_BYTES: Final = 4
 VOLUME_BYTES: Final = 16 << 20
 VOLUME_INODES: Final = 100_000

@@ -42,7 +42,7 @@ def run(plan: Plan, said: Callable[[str], None]) -> list[Line]:
                     _safe(made, "backup", "keygen", key)
                     _safe(made, "backup", "save", backup)
             with cluster.three() as made:
-                restored.append(_fill(made, plan.applied, "backup", "restore", backup, "--key", key))
+                restored.append(_fill(made, plan.applied, "backup", "restore", backup, "--recovery-key", key))
     words = ("elapsed", "CPU time of the command", "CPU time of the nodes")
     return [
         Line("apply", f"safe apply of {plan.applied} secrets, {what}", "s", Sample(ours), Sample(theirs), "restore")

@@ -46,7 +46,7 @@ def run(plan: FootprintPlan, said: Callable[[str], None]) -> list[Line]:
             "--clusterrole=raftsafe-editor",
             f"--serviceaccount={own}:writer",
         )
-        writer = (*programs.command("safe"), "--as-serviceaccount", f"{own}/writer")
+        writer = (*programs.command("safe"), "--as-service-account", f"{own}/writer")
         for number in range(SECRETS):
             put = [*writer, "put", f"{own}/s{number}", "--for", f"{own}/default"]
             subprocess.run(put, input=b"value", env=programs.clean(os.environ), check=True, capture_output=True)

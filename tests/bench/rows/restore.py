@@ -87,7 +87,7 @@ class Store(DevCluster):
         """Restore the backup, and return the CPU seconds of the command and the nodes together."""
         pids = cluster.api(self).pids
         before = sum(map(pods.cpu_seconds, pids))
-        command = self.run_safe("backup", "restore", backup, "--key", key).processor / 1000
+        command = self.run_safe("backup", "restore", backup, "--recovery-key", key).processor / 1000
         self.wait_applied()
         nodes = sum(map(pods.cpu_seconds, pids)) - before
         if (stored := min(status["secrets"] for status in self.status().values())) < count:

@@ -210,7 +210,7 @@ class Backup(Activity):
         began = time.time()
         try:
             with tempfile.TemporaryDirectory(dir=self.lab.folder) as folder:
-                return self.scene.safe("backup", "save", "--into", folder, "--prove")
+                return self.scene.safe("backup", "save", "--into", folder, "--verify")
         except LabError as error:
             self.scene.result.failed_backups.append(Failure(str(error), began, time.time()))
             raise

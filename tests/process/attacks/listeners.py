@@ -10,6 +10,7 @@ import msgpack
 
 from raftsafe.node.crypto import certs
 from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.protocol import VERSIONS
 
 from .table import Attack
 from .world import PATIENCE, SECRET, World
@@ -82,7 +83,7 @@ def http_at(world: World, listener: str) -> str:
 
 def hello_at_admin(world: World) -> str:
     with world.tls("admin") as stream:
-        stream.sendall(m.pack(m.Hello((1, 2), world.workload(), "p", "i", "attacker")))
+        stream.sendall(m.pack(m.Hello(VERSIONS, world.workload(), "p", "i", "attacker")))
         stream.settimeout(PATIENCE)
         data = world.read(stream)
         return "400" if data.startswith((b"HTTP/1.0 400", b"HTTP/1.1 400")) else "closed" if not data else "answered"
@@ -107,24 +108,24 @@ def extension(world: World) -> str:
 
 def frames_of_the_node(world: World) -> str:
     """A client that says what only a node says."""
-    return world.frames(m.pack(m.Hello((1, 2), world.workload(), "p", "i", "a")) + m.pack(m.Goaway("begone", 1)))
+    return world.frames(m.pack(m.Hello(VERSIONS, world.workload(), "p", "i", "a")) + m.pack(m.Goaway("begone", 1)))
 
 
 def hello_twice(world: World) -> str:
     """A second greeting with another identity on a stream that is open."""
-    first = m.pack(m.Hello((1, 2), world.workload("demo", "mallory"), "p", "i", "a"))
+    first = m.pack(m.Hello(VERSIONS, world.workload("demo", "mallory"), "p", "i", "a"))
     with world.tls("delivery") as stream:
         stream.sendall(first)
         got = world.told(stream)
         assert got == "given nothing", got
-        stream.sendall(m.pack(m.Hello((1, 2), world.workload(), "p", "i", "a", want=(SECRET,))))
+        stream.sendall(m.pack(m.Hello(VERSIONS, world.workload(), "p", "i", "a", want=(SECRET,))))
         return world.told(stream)
 
 
 def token_of_another(world: World) -> str:
     """The stream was opened by one identity; its renewed token is of another."""
     with world.tls("delivery") as stream:
-        stream.sendall(m.pack(m.Hello((1, 2), world.workload("demo", "mallory"), "p", "i", "a")))
+        stream.sendall(m.pack(m.Hello(VERSIONS, world.workload("demo", "mallory"), "p", "i", "a")))
         assert world.told(stream) == "given nothing"
         stream.sendall(m.pack(m.Token(world.workload())))
         return world.told(stream)
@@ -138,7 +139,7 @@ def many_streams(world: World) -> str:
         for number in range(40):
             stream = world.tls("delivery")
             streams.append(stream)
-            stream.sendall(m.pack(m.Hello((1, 2), token, "greedy", f"i{number}", "a")))
+            stream.sendall(m.pack(m.Hello(VERSIONS, token, "greedy", f"i{number}", "a")))
             refused = world.told(stream)
             if refused != "given nothing":
                 return f"{refused} within 40"

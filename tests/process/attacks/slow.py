@@ -10,6 +10,7 @@ import time
 from raftsafe.model.api.requests import MAX_BODY_BYTES
 from raftsafe.node.api.limits import MAX_TOTAL_BODY_BYTES, SUBJECT_LIMIT_DIVISOR
 from raftsafe.sidecar.wire import messages as m
+from raftsafe.sidecar.wire.protocol import VERSIONS
 
 from .table import Attack
 from .world import World
@@ -65,13 +66,13 @@ def handshake(world: World, listener: str) -> str:
 
 def hello(world: World) -> str:
     with world.tls("delivery") as stream:
-        return _drip(world, stream, m.pack(m.Hello((1, 2), world.workload(), "p", "i", "a")), 0.5)
+        return _drip(world, stream, m.pack(m.Hello(VERSIONS, world.workload(), "p", "i", "a")), 0.5)
 
 
 def mute(world: World) -> str:
     """A sidecar that is greeted and answers no ping any more."""
     with world.tls("delivery") as stream:
-        stream.sendall(m.pack(m.Hello((1, 2), world.workload("demo", "mallory", pod="mute"), "mute", "i", "a")))
+        stream.sendall(m.pack(m.Hello(VERSIONS, world.workload("demo", "mallory", pod="mute"), "mute", "i", "a")))
         assert (told := world.told(stream)) == "given nothing", told
         return world.ended(stream, LONGEST)
 
@@ -80,7 +81,7 @@ def flood(world: World) -> str:
     """A sidecar that never stops asking."""
     ping = m.pack(m.Ping(1)) * 200
     with world.tls("delivery") as stream:
-        stream.sendall(m.pack(m.Hello((1, 2), world.workload("demo", "mallory", pod="flood"), "flood", "i", "a")))
+        stream.sendall(m.pack(m.Hello(VERSIONS, world.workload("demo", "mallory", pod="flood"), "flood", "i", "a")))
         assert (told := world.told(stream)) == "given nothing", told
         stream.settimeout(5)
         started = time.monotonic()

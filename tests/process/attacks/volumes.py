@@ -187,7 +187,9 @@ def _tampered(world: World, change) -> str:
     key = world.cluster.folders.tokens / "audit.key"
     made = world.cluster._run((*programs.command("safe-node"), "audit-key", str(world.identity)), {}, b"", 30)
     key.write_text(made.out)
-    done = world.cluster.safe("audit", "verify", "-", "--key", str(key), stdin=("\n".join(changed) + "\n").encode())
+    done = world.cluster.safe(
+        "audit", "verify", "-", "--audit-key", str(key), stdin=("\n".join(changed) + "\n").encode()
+    )
     return f"exit {done.code}" + (" broken" if "broken" in done.err else "")
 
 

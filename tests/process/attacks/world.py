@@ -20,6 +20,7 @@ from raftsafe.node.crypto import certs
 from raftsafe.node.raft import transport
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire.frames import FrameReader
+from raftsafe.sidecar.wire.protocol import VERSIONS
 
 PATIENCE = 60.0
 """Seconds for any answer; a listener that says nothing for so long has not refused."""
@@ -144,7 +145,7 @@ class World:
 
     def hello(self, token: str, *want: str, pod: str = "p", node: int = 0) -> str:
         """What a sidecar with this token is told about the secrets it wants: a code, or what it was given."""
-        greeting = m.Hello((1, 2), token, pod, "i", "attacker", want=want)
+        greeting = m.Hello(VERSIONS, token, pod, "i", "attacker", want=want)
         return self.frames(m.pack(greeting), node=node)
 
     def frames(self, data: bytes, node: int = 0) -> str:

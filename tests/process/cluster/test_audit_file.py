@@ -42,7 +42,7 @@ class Audited(DevCluster):
         key = self.folders.tokens / "audit.key"
         made = self._run((*programs.command("safe-node"), "audit-key", str(self.folders.identity)), {}, b"", 30)
         key.write_text(made.out)
-        done = self.safe("audit", "verify", str(self.audit_file(name)), "--key", str(key), "--json")
+        done = self.safe("audit", "verify", str(self.audit_file(name)), "--audit-key", str(key), "--json")
         assert done.code == 0, done.err
         found: dict[str, Any] = json.loads(done.out)
         assert found["ok"] and found["genuine"] and not found["other"]

@@ -58,8 +58,8 @@ def test_a_backup_is_whole_whatever_happens_meanwhile(cluster: DevCluster, tmp_p
     cluster.kill_all()
     asked = cluster.safe("backup", "verify", str(tmp_path / "backup0"), "--timeout", "1")
     assert asked.code == 3 and "--recovery-key" in asked.err
-    assert cluster.safe("backup", "verify", str(tmp_path / "backup0"), "--key", str(key)).code == 0
-    assert cluster.safe("backup", "verify", str(tmp_path / "flipped"), "--key", str(key)).code == 1
+    assert cluster.safe("backup", "verify", str(tmp_path / "backup0"), "--recovery-key", str(key)).code == 0
+    assert cluster.safe("backup", "verify", str(tmp_path / "flipped"), "--recovery-key", str(key)).code == 1
     cluster.restart(*cluster.names)
     cluster.wait_ready(cluster.names)
 

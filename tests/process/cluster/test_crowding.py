@@ -1,7 +1,6 @@
 """A real node, and real sidecars on small volumes, while another namespace grants them more than they can hold.
 
-The test runs this module as a program, in its own mount namespace. To test an earlier release, pass its `safe-sidecar`
-as the argument.
+The test runs this module as a program, in its own mount namespace.
 """
 
 import base64
@@ -23,21 +22,15 @@ pytestmark = pytest.mark.slow
 
 MIB = 1 << 20
 VOLUMES = {"web": "size=16m", "small": "size=1m,nr_inodes=300", "once": "size=16m"}
-OLDER = sys.argv[1] if __name__ == "__main__" and sys.argv[1:] else ""
 
 
 class Crowded(DevCluster):
     def _program(self, name, argv, env, cwd):
         if name.startswith("sidecar-"):
             self.volume(env["SAFE_TARGET"])
-        if name.startswith("sidecar-") and OLDER:
-            argv = (OLDER, "run")
-        elif name == "sidecar-web":
+        if name == "sidecar-web":
             env = env | {"SAFE_RENDER": "all.env=env; named.json=json:lab/zz-named", "SAFE_NOTIFY": "restart"}
         return super()._program(name, argv, env, cwd)
-
-    def _run(self, argv, *more):
-        return super()._run((OLDER, "init") if OLDER and argv[-1] == "init" else argv, *more)
 
     def volume(self, folder):
         name = os.path.basename(folder)
@@ -88,7 +81,7 @@ def scenario(store):
         store.apply({f"lab/k-{batch}-{number}": b"x" for number in range(256)})
     store.apply({"platform/keystore": b"\xff\xfe"})
     until(lambda: read(web / "@platform/keystore"))
-    assert OLDER or status(web)["notify"] == "", "a foreign secret asked for a restart"
+    assert status(web)["notify"] == "", "a foreign secret asked for a restart"
     rotate("db", b"two")
     rotate("large", b"L" * (MIB // 4))
     rotate("large", b"M" * (MIB // 4))
@@ -106,12 +99,11 @@ def scenario(store):
     done = store.init_sidecar("once", token, once)
     assert done.code == 0 and (read(once / "db"), read(once / "@platform/ca")) == (b"two", b"ca"), done
 
-    if not OLDER:
-        assert {b"DB=two", b"PLATFORM_CA=ca"} <= set(read(web / "all.env").splitlines())
-        assert json.loads(read(web / "named.json")) == {"zz-named": "named"}
-        assert status(web)["left_out"]["platform/keystore"] == "all.env cannot contain it"
-        assert status(small)["left_out_count"] > 2000 and not status(small)["error"]
-        assert not any("is full" in read(store.folders.logs / f"sidecar-{pod.name}.log").decode() for pod in pods)
+    assert {b"DB=two", b"PLATFORM_CA=ca"} <= set(read(web / "all.env").splitlines())
+    assert json.loads(read(web / "named.json")) == {"zz-named": "named"}
+    assert status(web)["left_out"]["platform/keystore"] == "all.env cannot contain it"
+    assert status(small)["left_out_count"] > 2000 and not status(small)["error"]
+    assert not any("is full" in read(store.folders.logs / f"sidecar-{pod.name}.log").decode() for pod in pods)
 
     store.kill("safe-0")
     store.restart("safe-0")

@@ -57,7 +57,7 @@ def test_the_job_saves_proves_keeps_and_tells(cluster: DevCluster, tmp_path: Pat
     assert finding().startswith("ok: the newest verified backup is ") and "1 secret" in finding()
     known = json.loads(cluster.safe("status", "--json").out)["nodes"][1]["proven_backup"]
     assert known["bytes"] == new.stat().st_size and abs(known["made_ms"] / 1000 - time.time()) < 60
-    assert cluster.safe("backup", "verify", str(new), "--key", str(tmp_path / "key")).code == 0
+    assert cluster.safe("backup", "verify", str(new), "--recovery-key", str(tmp_path / "key")).code == 0
     for forbidden in (
         ["list"],
         ["status"],

@@ -45,7 +45,7 @@ def save(scene: Scene, victim: str) -> None:
             scene.safe("backup", "save", str(file))
     else:
         scene.check(done.code == 0, f"it ended with {done.code}: {done.err}")
-    found = json.loads(scene.safe("backup", "verify", str(file), "--key", str(key), "--json").out or "{}")
+    found = json.loads(scene.safe("backup", "verify", str(file), "--recovery-key", str(key), "--json").out or "{}")
     scene.check(found.get("namespaces", {}).get("vault") == LARGE, f"it holds {found}")
 
 

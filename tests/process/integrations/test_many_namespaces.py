@@ -25,7 +25,7 @@ def apply(plane, prefix, namespaces, options="", account="", value="made-up"):
     spread = [f"{prefix}{number % namespaces}" for number in range(max(200, namespaces))]
     secrets = {f"{where}/token-{n}": {"value": value, "for": [f"{where}/app"]} for n, where in enumerate(spread)}
     (plane.folder / "secrets.json").write_text(json.dumps({"secrets": secrets}))
-    acting = f"--as-serviceaccount {account}" if account else ""
+    acting = f"--as-service-account {account}" if account else ""
     command = f"safe {acting} apply -f secrets.json {options}"
     return shell(command, plane.folder, check=False, KUBECONFIG=plane.kubeconfig)
 

@@ -163,7 +163,7 @@ def test_every_query_of_the_dashboard_has_data(prometheus, tmp_path):
     store.tokens.remove(token)
     token.write_text(store.plane.token("demo", "web", installation.DELIVERY_AUDIENCE))
     assert store.safe("backup", "keygen", str(tmp_path / "key")).code == 0
-    assert store.safe("backup", "save", "--into", str(tmp_path), "--prove").code == 0
+    assert store.safe("backup", "save", "--into", str(tmp_path), "--verify").code == 0
 
     def complete() -> bool:
         store.client().change("PUT", "/v1/secrets/demo/db", body={"fields": {"value": "eA=="}, "grants": ["demo/web"]})

@@ -62,7 +62,7 @@ class Operations(Commands):
         if KEY not in self.world.listed():  # a restore had no room for it
             return False
         file = self.world.folders.path / f"{len(self.backups)}.backup"
-        said = self.must("backup", "save", file, "--prove")
+        said = self.must("backup", "save", file, "--verify")
         self.clock += 1
         self.backups.append(
             Backup(file, dict(self.state), self.clock, self.store, self.root, set(self.heir_of), self.quotas)
@@ -74,7 +74,7 @@ class Operations(Commands):
             )
         for name in self.spare.listed():
             self.spare.api.change("POST", f"/v1/secrets/{name}/purge")
-        found = self._restore(self.spare, file, ["--key", self.key])
+        found = self._restore(self.spare, file, ["--recovery-key", self.key])
         require(not found["skipped"], "backup", f"a restore into an empty store skips {found['skipped']}")
         there = {name: one for name, one in self.spare.listed().items() if not name.startswith(OWN)}
         saved = {name: one for name, one in self.state.items() if not one.deleted}
@@ -125,7 +125,7 @@ class Operations(Commands):
             return
         backup = self.backups[-1 - age % len(self.backups)]
         part = name if part == "name" else part
-        options = ["--replace"] * bool(replace) + ["--key", self.key] * (backup.root != self.root)
+        options = ["--replace"] * bool(replace) + ["--recovery-key", self.key] * (backup.root != self.root)
         options += [] if part is None else ["--secret", part] if part == name else ["--namespace", part[:-2]]
         names = [
             each for each in sorted({*backup.state, *self.state}) if part in (None, each, each.split("/")[0] + "/*")

@@ -1,4 +1,4 @@
-"""A simulated pod has the same timing and choice of nodes as a 0.3.0 sidecar."""
+"""A simulated pod has the same timing and choice of nodes as a sidecar."""
 
 import pytest
 

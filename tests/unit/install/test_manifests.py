@@ -219,7 +219,7 @@ def test_certificates_carry_every_name_of_every_service():
 
 
 def test_a_call_that_went_to_a_dead_replica_is_made_again():
-    """An API server keeps connections for each clientConfig, so each attempt has a path. 0.2.0 serves the second."""
+    """An API server keeps connections for each clientConfig, so each attempt has a path."""
     first, second, *_ = the(made(), "MutatingWebhookConfiguration")["webhooks"]
     differ = {key for key in first | second if first.get(key) != second.get(key)}
     assert differ == {"name", "clientConfig", "failurePolicy", "timeoutSeconds", "matchConditions"}
