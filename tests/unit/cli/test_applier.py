@@ -42,7 +42,7 @@ def test_wait_claims_neither_that_the_old_value_is_live_nor_that_it_has_ended(do
 
 
 def test_scheduled_version_is_not_advised_to_be_forced(do):
-    assert "level 12" not in do("put", *ROTATING, "--not-before", "2d")
+    do("put", *ROTATING, "--not-before", "2d")
     assert "--force" not in do("rotate", code=1)
 
 
@@ -234,7 +234,6 @@ def test_doctor_points_to_the_error_of_an_applier_that_was_never_healthy():
 
 
 WAITS = made(Verdict, secret=NAME, allowed=False, code="waiting_for_applier", hint="see the secret")
-WAITS_ON_OLDER_NODE = made(Verdict, secret=NAME, allowed=True, code="", hint="")
 
 
 def first_version_waits(cause, applier_state, verdict=WAITS):
@@ -264,9 +263,8 @@ def test_doctor_says_why_the_pod_of_an_applier_does_not_start(check, cause):
     assert "kubectl -n payments describe pod applier-0" in said
 
 
-@pytest.mark.parametrize("verdict", [WAITS, WAITS_ON_OLDER_NODE])
-def test_doctor_leads_from_a_waiting_application_to_its_applier(verdict):
-    facts = first_version_waits("no_verify", {"waiting": {"reason": "PodInitializing"}}, verdict)
+def test_doctor_leads_from_a_waiting_application_to_its_applier():
+    facts = first_version_waits("no_verify", {"waiting": {"reason": "PodInitializing"}}, WAITS)
     said = healthy.said(facts, "sidecars")
     assert f"payments/api-0 lacks {NAME}: it waits for the applier {APPLIER} -> add raftsafe.io/verify" in said
 

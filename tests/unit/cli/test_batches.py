@@ -75,12 +75,11 @@ def test_store_checks_run_before_the_first_write(safe, server, cause, monkeypatc
     assert "nothing was applied" in real.error and len(server.node.store) == 1
 
 
-def test_a_node_without_a_dry_run_gets_the_preview_and_the_batches(safe, server, monkeypatch):
-    query = decoding.query  # 0.2.0 takes no query there
+def test_a_node_without_a_dry_run_is_refused_with_the_step(safe, server, monkeypatch):
+    query = decoding.query
     monkeypatch.setattr(decoding, "query", lambda kind, request: query(requests.Nothing, request) and kind())
     dry = safe("apply", "-f", "-", "--dry-run", stdin=declared(2))
-    assert dry.text.count("created") == 2 and "older than 0.3.0" in dry.error and len(server.node.store) == 0
-    assert safe("apply", "-f", "-", stdin=declared(257)).code == 0 and len(server.node.store) == 257
+    assert dry.code == 1 and "upgrade the store" in dry.error and len(server.node.store) == 0
 
 
 def test_after_a_failure_each_secret_is_accounted_for(safe, server):

@@ -155,7 +155,7 @@ def test_monitor_labels_reach_what_prometheus_and_grafana_select(capsys):
     ("variable", "arguments"),
     [
         ("", ["--store-namespace", "other", "install"]),
-        ("", ["--namespace", "other", "install", "--namespace", "other"]),
+        ("", ["--store-namespace", "other", "install", "--namespace", "other"]),
         ("other", ["install"]),
         ("third", ["--store-namespace", "other", "install"]),
         ("third", ["install", "--namespace", "other"]),
