@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 import pytest
 
-from raftsafe.cli import group, spellings
+from raftsafe.cli import group
 
 from .manual import FENCE, PAGES, ROOT
 
@@ -22,7 +22,7 @@ def calls(text: str) -> list[list[str]]:
 
 
 def unknown(words: list[str]) -> list[str]:
-    """Subcommands and options that `safe` does not have, and old spellings. Upper-case words are placeholders."""
+    """Subcommands and options that `safe` does not have, and hidden ones. Upper-case words are placeholders."""
     command: click.Command = group.safe
     wrong, rest = [], iter(words)
     for word in rest:
@@ -34,7 +34,7 @@ def unknown(words: list[str]) -> list[str]:
                 name: each for each in command.get_params(context) for name in (*each.opts, *each.secondary_opts)
             }
             option = options.get(word.partition("=")[0])
-            if option is None or word.partition("=")[0] in spellings.renames(command):
+            if option is None or option.hidden:
                 wrong.append(word)
             elif isinstance(command, click.Group) and not option.is_flag:
                 next(rest, None)

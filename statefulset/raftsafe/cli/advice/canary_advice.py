@@ -25,7 +25,6 @@ from raftsafe.model.kube import rolling_update
 from raftsafe.model.kube.documents import Document
 from raftsafe.model.kube.pods import has_probe, probes_only_port
 from raftsafe.model.kube.workloads import not_replaced
-from raftsafe.model.renamed import accept_keywords
 
 
 class PodDetails(NamedTuple):
@@ -61,19 +60,8 @@ class Advice(NamedTuple):
     """How many workloads are restarted to try it."""
 
     @property
-    def has_waves(self) -> bool:
-        return self.wave_pods > 0
-
-    @property
     def restarts(self) -> bool:
         return self.restarted_workloads > 0
-
-
-accept_keywords(
-    Advice,
-    {"has_waves", "restarts"},
-    lambda warnings=(), has_waves=True, restarts=False: (warnings, has_waves, restarts),
-)
 
 
 def startup_pods(rollout: Rollout) -> list[Standing]:

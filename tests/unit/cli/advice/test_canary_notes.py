@@ -48,7 +48,7 @@ def cluster(kind="Deployment", annotations=RESTART, container=PROBED, without_pe
 )
 def test_value_that_no_pod_can_try_is_reported_with_the_remedy(fields, view, remedy):
     advice = advise(Rollout("shop/db", 2, [standing(**fields)], []), view)
-    assert not advice.has_waves and not advice.restarts
+    assert advice.wave_pods == 0 and not advice.restarts
     assert "no pod can try shop/db" in advice.warnings[0] and remedy in advice.warnings[1]
 
 

@@ -268,7 +268,7 @@ async def test_recovery_key_restores_a_backup_under_another_root_key(api: Any, m
 
 async def elsewhere(other: Any, data: bytes) -> None:
     status, answer = await transfer(other, "POST", "/v1/backup/restore", data)
-    assert status == 409 and "--key" in json.loads(answer)["hint"]
+    assert status == 409 and "--recovery-key" in json.loads(answer)["hint"]
     (wrapped,) = json.loads(data.split(b"\n")[1])["key_for_recovery"].values()
     key = SUITE.decrypt(base64.b64decode(wrapped), PRIVATE, info=BINDING)
     handed = recovery.seal_for_store(key, base64.b64encode(other.node.sealing.public).decode())
