@@ -11,6 +11,9 @@ from msgspec import Meta
 from raftsafe.sidecar.settings import duration
 from raftsafe.sidecar.wire import names
 
+# The reason for an undo once its cleanup has ended. It is part of the replicated state.
+WHY_NOT_KEPT: Final = "the audit log has the reason"
+
 MAX_INT: Final = (1 << 53) - 1
 """The largest integer that every JSON reader accepts without loss."""
 MAX_GRANTS: Final = 4096

@@ -13,6 +13,16 @@ import os
 from typing import Final
 lazy import traceback  # `safe` imports this module on every start
 
+# Parts of hints that `safe` rewords. The first is also part of the replicated state.
+DECIDE_ANEW: Final = "read it again and decide anew"
+LOCAL_READ: Final = "?consistency=local (safe: --local)"
+WITH_SAFE: Final = " (with `safe`: "
+
+# Words in a node's last lines, which `safe` and safe-control look for.
+NODE_ERROR: Final = "safe-node: "
+HINT: Final = "hint: "
+LAST_AUDIT_LINES: Final = "last audit lines"
+
 DOCS: Final = "docs"
 """The location of the manual, which hints use as a prefix for its pages."""
 NEW_VOLUME: Final = (

@@ -20,11 +20,10 @@ from typing import Any
 import uvloop
 lazy import msgspec
 
-from raftsafe.model.errors import DOCS, Fatal, Retry, SafeError, describe_unexpected
+from raftsafe.model.errors import DOCS, HINT, LAST_AUDIT_LINES, NODE_ERROR, Fatal, Retry, SafeError, describe_unexpected
 from raftsafe.node.base.clock import Clock, SystemClock
 from raftsafe.runtime import unhandled
 from raftsafe.sidecar.settings import swap
-from raftsafe.sidecar.wire import sentences
 
 # Modules that need the `node` extra are imported lazily, so that `run_command` can report a missing package.
 lazy from raftsafe.node import settings
@@ -196,7 +195,7 @@ def permission_hint(error: OSError) -> str:
         return ""
     who = f"{os.getuid()}:{os.getgid()}"
     return (
-        f"\n{sentences.HINT}this process runs as user {who} and needs write access there; "
+        f"\n{HINT}this process runs as user {who} and needs write access there; "
         f"for a hostPath volume, chown {who} "
         "the directory on the host"
     )
@@ -241,9 +240,9 @@ def report_failure(cause: str) -> None:
 
     The termination message is needed because, in the container's log, audit lines may follow the cause and hide it.
     """
-    print(f"{sentences.NODE_ERROR}{cause}", file=sys.stderr)
+    print(f"{NODE_ERROR}{cause}", file=sys.stderr)
     with contextlib.suppress(OSError), TERMINATION_LOG.open("r+", encoding="utf-8") as file:
-        file.write(f"{sentences.NODE_ERROR}{cause}\n")
+        file.write(f"{NODE_ERROR}{cause}\n")
 
 
 def run_command(options: argparse.Namespace) -> int:
@@ -252,7 +251,7 @@ def run_command(options: argparse.Namespace) -> int:
         # Only `serve` returns a value: True if the node must restart.
         return RESTART if options.run(options) else 0
     except SafeError as error:
-        hint = f"\n{sentences.HINT}{error.hint}" if error.hint else ""
+        hint = f"\n{HINT}{error.hint}" if error.hint else ""
         report_failure(f"{error.message}{hint}")
         if isinstance(error, Retry) and options.run is convert_identity:
             # This tells `safe-control identity` that another attempt may succeed.
@@ -278,7 +277,7 @@ def main() -> None:
     code = run_command(parse_arguments())
     has_audit_log = "raftsafe.node.audit.audit_log" in sys.modules  # not loaded unless a node ran
     if has_audit_log and not audit_log.uninstall(AUDIT_FLUSH_TIMEOUT_SECONDS):
-        print(f"{sentences.NODE_ERROR}the {sentences.LAST_AUDIT_LINES} could not be written", file=sys.stderr)
+        print(f"{NODE_ERROR}the {LAST_AUDIT_LINES} could not be written", file=sys.stderr)
     sys.stdout.flush()
     sys.stderr.flush()
     if code == RESTART:  # exec keeps the process ID, so that the restart does not look like a crash

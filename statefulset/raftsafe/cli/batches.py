@@ -19,9 +19,8 @@ from raftsafe.client.decoding import encode
 from raftsafe.client.errors import INTERRUPTED, ClientError, UnknownOutcomeError
 from raftsafe.model.api import queries, requests, routes
 from raftsafe.model.api.answers_changes import Amount, Applied, AppliedSecret
-from raftsafe.model.api.requests import MAX_BODY_BYTES, Declared
+from raftsafe.model.api.requests import MAX_BODY_BYTES, NUMBERED, Declared
 from raftsafe.model.basic import MAX_BATCH
-from raftsafe.sidecar.wire import sentences
 from raftsafe.terminal import signals
 
 if TYPE_CHECKING:
@@ -147,7 +146,7 @@ def _name_secret_in_error(error: ClientError, batch: Batch) -> ClientError:
     """Replace the secret's number in a node's error with its name. The number refers to a request that the user never
     sees.
     """
-    match = re.match(rf"{sentences.NUMBERED} (\d+)", error.message)
+    match = re.match(rf"{NUMBERED} (\d+)", error.message)
     if match and 1 <= int(match[1]) <= len(batch):
         error.message = batch[int(match[1]) - 1].name + error.message[match.end() :]
     return error

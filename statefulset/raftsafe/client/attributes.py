@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from raftsafe.client import timestamps
 from raftsafe.model import durations
 from raftsafe.model.attributes import NAMES, NONE, RECIPE, Attributes
-from raftsafe.sidecar.wire import sentences
+from raftsafe.model.errors import LOCAL_READ, WITH_SAFE
 from raftsafe.terminal import output
 
 _IMPLIED: Final = ("generate", "rotate_canary")
@@ -32,7 +32,7 @@ _SHOWN_SEPARATELY: Final = ("not_before_ms", "expires_ms", *RECIPE)
 _OPTIONS: Final = OPTION_NAMES | {"if_version": "if-version", "keep_window": "keep-window", "no_canary": "no-canary"}
 _REQUEST_KEY: Final = rf"\b(?:{'|'.join(name for name in _OPTIONS if '_' in name)})\b"
 _DATE: Final = "[0-9]{4}-[0-9]{2}-[0-9]{2}"
-_SAFE_HINT_SUFFIX: Final = re.escape(sentences.WITH_SAFE) + r"[^)]*\)$"
+_SAFE_HINT_SUFFIX: Final = re.escape(WITH_SAFE) + r"[^)]*\)$"
 
 
 def is_time(name: str) -> bool:
@@ -61,7 +61,7 @@ def with_option_names(text: str, prefix: str = "--") -> str:
     Pass "" as `prefix` to get the keys of an apply file instead.
     """
     # A node's hints address both API clients and users of `safe`. Keep one wording, with the options of `safe`.
-    text = re.sub(_SAFE_HINT_SUFFIX, "", text).replace(sentences.LOCAL_READ, "--local")
+    text = re.sub(_SAFE_HINT_SUFFIX, "", text).replace(LOCAL_READ, "--local")
     return re.sub(_REQUEST_KEY, lambda match: prefix + _OPTIONS[match.group()], text)
 
 

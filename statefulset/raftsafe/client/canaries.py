@@ -11,10 +11,9 @@ from typing import TYPE_CHECKING, Final
 
 from raftsafe.model import shell
 from raftsafe.model.api import queries, routes
-from raftsafe.model.api.answers import HIDDEN, WORKLOAD_STATES, Canary, CanaryWorkload, Standing
+from raftsafe.model.api.answers import HIDDEN, UNDONE_BY, WORKLOAD_STATES, Canary, CanaryWorkload, Standing
 from raftsafe.model.api.evidence import SLOW_PROBES, UNCHECKED
 from raftsafe.model.field_changes import UNREAD
-from raftsafe.sidecar.wire import sentences
 from raftsafe.terminal import output
 lazy from raftsafe.model.kube.workloads import delete_command
 
@@ -57,7 +56,7 @@ def describe_canary(canary: Canary, namespace: str = "", *, foreign: bool = Fals
             why = "because of a pod in another namespace"
         elif foreign and not canary.blamed:
             why = "the cause is visible in the secret's namespace"
-        outcome = why if why.startswith(sentences.UNDONE_BY) else f"undone: {why}"
+        outcome = why if why.startswith(UNDONE_BY) else f"undone: {why}"
         return f"the canary of version {canary.version} was {outcome}"
     if later := describe_later_start(canary):
         return f"version {canary.version} is stored; {later}"

@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from raftsafe.model.errors import (
+    DECIDE_ANEW,
     UNKNOWN_KEY,
     UNKNOWN_QUERY,
     UNKNOWN_ROUTE,
 )
-from raftsafe.sidecar.wire import sentences
 from raftsafe.terminal import reader
 from raftsafe.version import DOCS, VERSION
 
@@ -33,7 +33,7 @@ _UNKNOWN_TO_NODE: Final = (UNKNOWN_ROUTE, UNKNOWN_KEY, UNKNOWN_QUERY)
 _UNKNOWN_WITHOUT_SUBCODE: Final = ("there is no such route", "a key that does not exist", "an object with known keys")
 """The same refusals from a node that is too old to send a subcode."""
 _REWORDED_HINTS: Final = {
-    sentences.DECIDE_ANEW: "check the secret with `safe get`, and retry if the change is still needed",
+    DECIDE_ANEW: "check the secret with `safe get`, and retry if the change is still needed",
 }
 """Clearer wordings of hints that nodes cannot change, because they are part of the replicated state."""
 

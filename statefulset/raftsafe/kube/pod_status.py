@@ -4,9 +4,14 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from raftsafe.model.errors import HINT, LAST_AUDIT_LINES, NODE_ERROR
 from raftsafe.model.kube.documents import Document
 from raftsafe.model.kube.timestamps import milliseconds
-from raftsafe.sidecar.wire.sentences import HINT, LAST_AUDIT_LINES, NODE_ERROR
+
+# What safe-control says in its probe and in Events, where `safe doctor` looks for it.
+TOKEN_REJECTED: Final = "the API server rejects its token"  # noqa: S105 - a message
+SERVER_UNTRUSTED: Final = "it cannot verify the API server's certificate"
+CORDONED: Final = "has been cordoned"
 
 NORMAL_STATES: Final = (("waiting", "PodInitializing"), ("terminated", "Completed"))
 """Container states that are no problem: it has not started yet, or it has completed."""

@@ -16,8 +16,8 @@ import pytest
 import trustme
 
 from raftsafe.cli.doctor.gathering.webhook import Handshakes
+from raftsafe.kube.pod_status import SERVER_UNTRUSTED, TOKEN_REJECTED
 from raftsafe.kube.transport.stream import dial
-from raftsafe.sidecar.wire.sentences import SERVER_UNTRUSTED, TOKEN_REJECTED
 
 from ...fakes.reserved_port import reserved_ports
 from .control_plane import ControlPlane, control_plane

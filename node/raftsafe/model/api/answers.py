@@ -15,7 +15,14 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 from raftsafe.model.attributes import Attributes
 from raftsafe.model.basic import Mark, limits_of
 from raftsafe.model.errors import SUBCODES
-from raftsafe.sidecar.wire import sentences
+from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
+
+# The reason for an undo is stored only as text. Stored reasons may have "has not said".
+BLAMED_POD_PATTERN: Final = r"([a-z0-9-]+)/\S*?(?:[:,] | \(| has not (?:said|reported))"
+UNDONE_BY: Final = "undone by "
+
+# The start of a `Standing.detail` that holds the error of the pod's latest notification.
+NOTIFY_DETAIL: Final = "notify: "
 
 HIDDEN: Final = "(other)"
 """Replaces the namespace of a pod that the caller may not see. It is not a valid namespace name."""
@@ -23,7 +30,7 @@ HIDDEN: Final = "(other)"
 
 def blamed_namespace(cause: str) -> str:
     """Return the namespace of the pod that an undo's reason names, or "". The reason is stored only as text."""
-    return match[1] if (match := re.match(sentences.BLAMED_POD_PATTERN, cause)) else ""
+    return match[1] if (match := re.match(BLAMED_POD_PATTERN, cause)) else ""
 
 
 def doc(description: str) -> Meta:
@@ -512,12 +519,12 @@ class Standing(Pod, frozen=True, kw_only=True):
     @property
     def is_restart_due(self) -> bool:
         """Return whether the pod has asked for a restart."""
-        return self.detail == sentences.NOTIFY_DETAIL + sentences.RESTART_DUE
+        return self.detail == NOTIFY_DETAIL + RESTART_DUE
 
     @property
     def notification_failed(self) -> bool:
         """Return whether the pod's latest notification failed. Waiting for a restart is not a failure."""
-        return self.detail.startswith(sentences.NOTIFY_DETAIL) and not self.is_restart_due
+        return self.detail.startswith(NOTIFY_DETAIL) and not self.is_restart_due
 
 
 class LostMember(Answer, frozen=True, kw_only=True):

@@ -14,7 +14,10 @@ from raftsafe.model.attributes import KEPT, WINDOW_KEPT, Attributes, merge
 from raftsafe.model.basic import END, LABEL, MAX_BATCH, MAX_WHY, Count, Positive, documented, limits_of
 from raftsafe.model.errors import Rejected
 from raftsafe.model.quota import Limit
-from raftsafe.sidecar.wire import names, sentences
+from raftsafe.sidecar.wire import names
+
+# Starts a message about one secret of a batch. `safe` replaces it and the number with the name.
+NUMBERED: Final = "secret number"
 
 MAX_BODY_BYTES: Final = 2 << 20
 """1 MiB of values is 1.4 MiB in base64, and the rest leaves room for names, grants and whitespace."""
@@ -301,7 +304,7 @@ class Apply(Request, frozen=True, kw_only=True):
     """Several secrets in their desired state."""
 
     secrets: Annotated[
-        tuple[Annotated[Declared, about(within=sentences.NUMBERED + " {number}")], ...],
+        tuple[Annotated[Declared, about(within=NUMBERED + " {number}")], ...],
         Meta(min_length=1, max_length=MAX_BATCH),
         about(
             wrong=_NO_SECRETS,
@@ -317,7 +320,7 @@ class Apply(Request, frozen=True, kw_only=True):
         for number, secret in enumerate(self.secrets, start=1):
             if secret.name in seen:
                 hint = "each name may appear only once"
-                raise Rejected(f"{sentences.NUMBERED} {number} has the same name as an earlier one", hint=hint)
+                raise Rejected(f"{NUMBERED} {number} has the same name as an earlier one", hint=hint)
             seen.add(secret.name)
 
 

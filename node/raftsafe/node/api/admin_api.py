@@ -16,7 +16,7 @@ from raftsafe.model.api.answers_changes import EFFECTS, Written
 from raftsafe.model.api.queries import ReadQuery
 from raftsafe.model.api.requests import Request
 from raftsafe.model.api.routes import UPDATE_CLUSTER
-from raftsafe.model.errors import Rejected, Retry
+from raftsafe.model.errors import LOCAL_READ, Rejected, Retry
 from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.model.quota import OWN
 from raftsafe.node.api import audit, auth, cleanups, context, problems
@@ -34,7 +34,6 @@ from raftsafe.node.store.store import Rehearsal
 from raftsafe.node.writes.editor import Editor
 from raftsafe.node.writes.proposal_tracker import ProposalTracker
 from raftsafe.node.writes.put_builder import PutBuilder
-from raftsafe.sidecar.wire import sentences
 
 MAX_ATTEMPTS: Final = 8
 """Proposals for one request before the caller is told to retry. Each conflict means that another write came first."""
@@ -216,7 +215,7 @@ class AdminApi:
             index = await raft.read_barrier(ctx.remaining_seconds())
         except Retry as error:
             if error.code == "no_quorum":
-                error.hint = f"add {sentences.LOCAL_READ} to read this node's own copy, which may be stale"
+                error.hint = f"add {LOCAL_READ} to read this node's own copy, which may be stale"
             raise
         if not await raft.wait_applied(index, ctx.remaining_seconds()):
             raise Retry("this node has not caught up yet", hint="try again, or use another node", after=1.0)

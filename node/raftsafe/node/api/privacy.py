@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from raftsafe.model.api import routes
 from raftsafe.model.api.answers import (
     HIDDEN,
+    NOTIFY_DETAIL,
     Author,
     Canary,
     CanaryWorkload,
@@ -31,7 +32,6 @@ from raftsafe.model.kube.workload import JOB_KINDS, RESTARTABLE_KINDS
 from raftsafe.node.api import auth, context, views
 from raftsafe.node.api.interfaces import Services
 from raftsafe.node.store.records import Record
-from raftsafe.sidecar.wire import sentences
 
 MAX_REVIEWED_NAMESPACES: Final = 32
 """The number of other namespaces for which one request makes an access review. The pods of any further ones are hidden,
@@ -74,7 +74,7 @@ class PodFilter:
             namespace=HIDDEN,
             pod=self._pseudonym(secret, pod.namespace, pod.pod),
             serviceaccount=self._pseudonym(secret, pod.namespace, pod.pod, pod.serviceaccount),
-            detail=f"{sentences.NOTIFY_DETAIL}failed" if pod.notification_failed else "",
+            detail=f"{NOTIFY_DETAIL}failed" if pod.notification_failed else "",
             unwell=HIDDEN_HEALTH_REASON if pod.unwell else "",
             held=HIDDEN_HEALTH_REASON if pod.held else "",
         )

@@ -16,9 +16,8 @@ from aiohttp import web
 from msgspec import UNSET
 
 from raftsafe.model.api.answers import Problem
-from raftsafe.model.errors import UNKNOWN_ROUTE, Rejected, Retry, SafeError
+from raftsafe.model.errors import UNKNOWN_ROUTE, WITH_SAFE, Rejected, Retry, SafeError
 from raftsafe.node.base import json_line
-from raftsafe.sidecar.wire import sentences
 from raftsafe.sidecar.wire.reasons import HINTS, STATUS, TITLES
 
 CLI_OPTIONS: Final[Mapping[str, str]] = {
@@ -65,7 +64,7 @@ def hint_of(error: SafeError) -> str:
         error.code, HINTS["unauthenticated" if error.code.startswith("token_") else "invalid"]
     )
     options = [words for key, words in CLI_OPTIONS.items() if key in error.message or key in hint]
-    return f"{hint}{sentences.WITH_SAFE}{'; '.join(options)})" if options else hint
+    return f"{hint}{WITH_SAFE}{'; '.join(options)})" if options else hint
 
 
 def to_response(error: SafeError, request_id: str) -> web.Response:

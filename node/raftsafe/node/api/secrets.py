@@ -18,11 +18,12 @@ from msgspec.structs import replace
 
 from raftsafe.model import patterns
 from raftsafe.model.api import requests, routes, way_back
+from raftsafe.model.api.answers import UNDONE_BY
 from raftsafe.model.api.answers_changes import Granted, Written
 from raftsafe.model.api.queries import DeleteQuery
 from raftsafe.model.api.requests import Nothing
 from raftsafe.model.attributes import NONE, ONLY_APPLIER_KEPT, WINDOW_KEPT, Attributes
-from raftsafe.model.errors import Rejected, Retry
+from raftsafe.model.errors import DECIDE_ANEW, Rejected, Retry
 from raftsafe.node.api import always_canary, auth, blank_fields, content_checks, context, repeats, secret_reads, values
 from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.certificates import checks
@@ -34,7 +35,6 @@ from raftsafe.node.store.rotation_transitions import attributes_after_rollback
 from raftsafe.node.store.rules import Action
 from raftsafe.node.writes.editor import Edited
 from raftsafe.node.writes.generated import fields as generated
-from raftsafe.sidecar.wire import sentences
 
 
 async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
@@ -190,7 +190,7 @@ async def _require_update_unless_new(api: AdminApi, name: str, if_version: int |
         if not record.deleted:
             # Reject it here, not in the store: by then the secret may be deleted, and this put would restore it.
             message = f"{name} exists already with version {record.version}"
-            raise Rejected(message, code="conflict", hint=sentences.DECIDE_ANEW)
+            raise Rejected(message, code="conflict", hint=DECIDE_ANEW)
     forbidden.hint += "; with if_version 0, the create permission alone is enough for a new secret"
     raise forbidden
 
@@ -349,7 +349,7 @@ def _build_rollback_with_overlap(api: AdminApi, name: str, body: _Rollback, orig
 async def undo(api: AdminApi, call: Call[requests.Undo, Nothing]) -> Written:
     """End a canary, and go back to the version before it."""
     origin = api.origin(call)
-    why = call.body.why or f"{sentences.UNDONE_BY}{origin['actor']}"
+    why = call.body.why or f"{UNDONE_BY}{origin['actor']}"
     name = call.name
     has_applier = await _has_applier(api, call.name)
     before = api.services.store.get(name)

@@ -29,7 +29,9 @@ from raftsafe.node.canaries.report import CanaryReport, Departure, DepartureKind
 from raftsafe.node.canaries.undo import Undo
 from raftsafe.node.store.canary import MAX_PODS, Canary, RestartStage, Skipped, Wave
 from raftsafe.node.store.records import Record
-from raftsafe.sidecar.wire import sentences
+
+# BLAMED_POD_PATTERN in model/api/answers.py looks for these words.
+NOT_REPORTED: Final = "has not reported"
 
 MIN_WAVE_SECONDS: Final = model.MIN_WAVE_SECONDS
 PROGRESS_TIMEOUT_SECONDS: Final = 300.0
@@ -309,7 +311,7 @@ def _undo_for_timeout(by_node: Mapping[str, CanaryReport | None], reports: list[
     for report in reports:
         if report.oldest_waiting:
             minutes = PROGRESS_TIMEOUT_SECONDS / 60
-            why = f"{report.oldest_waiting.description} {sentences.NOT_REPORTED} healthy within {minutes:g} minutes"
+            why = f"{report.oldest_waiting.description} {NOT_REPORTED} healthy within {minutes:g} minutes"
             return Undo(why, report.oldest_waiting.pod)
     silent_node = next((node for node, report in by_node.items() if report not in reports), "")
     return Undo(f"{silent_node} has not reported the health of its pods")

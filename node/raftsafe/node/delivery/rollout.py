@@ -19,7 +19,7 @@ from typing import Final
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from raftsafe.model.api.answers import Standing
+from raftsafe.model.api.answers import NOTIFY_DETAIL, Standing
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.delivery import policy
 from raftsafe.node.delivery.hub import Hub
@@ -287,7 +287,7 @@ def _failing_step(report: m.Report | None, is_judged: bool) -> str:
     if report is None:
         return ""
     if report.notify:
-        return f"notify: {report.notify}"
+        return NOTIFY_DETAIL + report.notify
     return f"verify: {report.unwell}" if report.unwell and report.told == 0 and not is_judged else ""
 
 

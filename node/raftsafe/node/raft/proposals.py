@@ -7,13 +7,15 @@ applied. REFUSED and OVERLOADED mean that nothing changed.
 import itertools
 import math
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, Final
 
 from raftsafe.node.raft.interfaces import REGULAR, StateMachine
 from raftsafe.node.raft.membership import Membership, name_of
 from raftsafe.node.raft.replication import Replication
 from raftsafe.node.raft.state import APPLIED, DISK_BYTES_PER_ENTRY_BYTE, LOST, OVERLOADED, REFUSED, RaftState
-from raftsafe.sidecar.wire import sentences
+
+# Starts the reason that a leader sends for a refusal for lack of room. The full members follow.
+NO_ROOM_PREFIX: Final = "no room on "
 
 MAX_PROPOSALS = 20_000
 """The most proposals that may wait for a batch. Further callers must retry."""
@@ -132,7 +134,7 @@ class Admission:
             return False
         rooms = self._room_by_voter()
         # Name the voters that limit the writes: those that have no more room than the majority has.
-        reason = sentences.NO_ROOM_PREFIX + ", ".join(
+        reason = NO_ROOM_PREFIX + ", ".join(
             sorted(name_of(member) for member, voter_room in rooms.items() if voter_room <= max(room, 0))
         )
         admitted = []

@@ -19,10 +19,10 @@ from raftsafe.node.raft import codec, slow_disk
 from raftsafe.node.raft.core import Core
 from raftsafe.node.raft.interfaces import Message
 from raftsafe.node.raft.membership import name_of
+from raftsafe.node.raft.proposals import NO_ROOM_PREFIX
 from raftsafe.node.raft.state import APPLIED, LOST, OVERLOADED, READ
 from raftsafe.node.raft.transport import PeerTransport, encode
 from raftsafe.node.settings import Settings
-from raftsafe.sidecar.wire import sentences
 
 NO_LEADER_TIMEOUTS = 4
 """After this many election timeouts with no leader and no reachable majority, a request fails as "no quorum" without
@@ -248,9 +248,9 @@ class Proposer:
         The retry is left to the client, which waits longer. Each attempt sends up to 1 MiB to the leader, so fast
         retries would delay its heartbeats.
         """
-        if isinstance(reason, str) and reason.startswith(sentences.NO_ROOM_PREFIX):
+        if isinstance(reason, str) and reason.startswith(NO_ROOM_PREFIX):
             return Retry(
-                f"the volumes of too many nodes are full: {reason.removeprefix(sentences.NO_ROOM_PREFIX)}",
+                f"the volumes of too many nodes are full: {reason.removeprefix(NO_ROOM_PREFIX)}",
                 code="volume_full",
                 hint="revoke, delete and purge still work; purge secrets or expand the volumes, and writes resume "
                 "automatically. `safe doctor` shows the required size",

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from raftsafe.model.attributes import NONE, Attributes, merge
 from raftsafe.model.basic import Mark
+from raftsafe.model.errors import DECIDE_ANEW
 from raftsafe.model.levels import Level
 from raftsafe.node.store import authors, canary_requirement
 from raftsafe.node.store import canary_transitions as canaries
@@ -25,7 +26,6 @@ from raftsafe.node.store.records import (
 )
 from raftsafe.node.store.rotation import Rotation, fit_rotation
 from raftsafe.node.store.state import View
-from raftsafe.sidecar.wire import sentences
 
 
 def record_after_put(state: View, command: c.Put, index: int, limits: Limits) -> Record:
@@ -186,4 +186,4 @@ def _check_put_version(command: c.Put, wanted: int, old: Record | None) -> None:
         message = f"{command.name} exists already with version {current}"
     else:
         message = f"{command.name} has version {current}, not {wanted}"
-    raise refusal("conflict", message, sentences.DECIDE_ANEW)
+    raise refusal("conflict", message, DECIDE_ANEW)

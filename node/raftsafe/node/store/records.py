@@ -16,14 +16,13 @@ from typing import Annotated, Final, Literal
 from msgspec.structs import force_setattr, replace
 
 from raftsafe.model.attributes import Attributes
-from raftsafe.model.basic import Count, Grant, Mark, Millis, Name, Positive, since_level
+from raftsafe.model.basic import WHY_NOT_KEPT, Count, Grant, Mark, Millis, Name, Positive, since_level
 from raftsafe.model.levels import Level
 from raftsafe.node.store.applier import Applying
 from raftsafe.node.store.authors import Author
 from raftsafe.node.store.canary import Canary, Skipped
 from raftsafe.node.store.columns import FieldBits, Sealed, Sizes, Stored, WriteId
 from raftsafe.node.store.rotation import CLEANUP, NO_RECIPE, Recipe, Rotation, fit_rotation
-from raftsafe.sidecar.wire.sentences import WHY_NOT_KEPT
 
 STRING_OVERHEAD_BYTES: Final = 64
 """Added to the length of each field name and each grant: about what one more string costs in memory."""

@@ -19,7 +19,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from raftsafe.model.attributes import NONE, merge
-from raftsafe.model.errors import Rejected
+from raftsafe.model.errors import DECIDE_ANEW, Rejected
 from raftsafe.model.levels import Level
 from raftsafe.node.store import applier_transitions as appliers
 from raftsafe.node.store import authors, canary_requirement, effects, quotas
@@ -43,7 +43,6 @@ from raftsafe.node.store.records import (
 )
 from raftsafe.node.store.rotation import fit_rotation
 from raftsafe.node.store.state import Draft, State, View
-from raftsafe.sidecar.wire import sentences
 
 
 def decide(state: State, command: c.Command, index: int, limits: Limits) -> Outcome:
@@ -376,7 +375,7 @@ def _check_version(command: c.Delete | c.Purge | c.Rollback | c.PatchMeta | c.Re
     """Raise Rejected if the command requires another version than the current one."""
     if command.if_version is not None and command.if_version != record.version:
         message = f"{record.name} has version {record.version}, not {command.if_version}"
-        raise refusal("conflict", message, sentences.DECIDE_ANEW)
+        raise refusal("conflict", message, DECIDE_ANEW)
 
 
 def _check_weight(state: View, old: Record | None, record: Record, limits: Limits) -> None:

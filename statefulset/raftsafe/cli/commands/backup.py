@@ -26,7 +26,7 @@ from raftsafe.install.installation import RECOVERY_KEY
 from raftsafe.model import quota
 from raftsafe.model.api import queries, requests, routes
 from raftsafe.model.api.answers_cluster import Contents
-from raftsafe.sidecar.wire import sentences
+from raftsafe.model.errors import HINT, NODE_ERROR
 from raftsafe.terminal import output, signals
 lazy from raftsafe.cli import recovery
 
@@ -323,8 +323,8 @@ def _verify_offline(opened: Backup, key: bytes) -> Contents:
     if process.returncode == 0:
         return decode(json.loads(process.stdout), Contents, "safe-node")
     # The process reports an error as "safe-node: MESSAGE", optionally followed by a line "hint: HINT".
-    message, _, hint = process.stderr.strip().partition(f"\n{sentences.HINT}")
-    message = message.rpartition(sentences.NODE_ERROR)[2] or "it could not be verified"
+    message, _, hint = process.stderr.strip().partition(f"\n{HINT}")
+    message = message.rpartition(NODE_ERROR)[2] or "it could not be verified"
     raise ClientError(message, code="invalid", exit_code=REFUSED, hint=hint)
 
 

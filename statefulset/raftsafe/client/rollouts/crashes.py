@@ -15,8 +15,11 @@ from typing import Final, NamedTuple
 
 from raftsafe.kube.pod_health import STABLE_MS, Crash, PodHealth
 from raftsafe.model.api.answers import History, Sidecar, Standing, Version
-from raftsafe.sidecar.wire import sentences
 from raftsafe.terminal import output
+
+# safe-control writes this into an Event, and `safe` reads it there.
+CRASH: Final = "crashes with version {version} of {secret}, and was healthy with {before}"
+CRASH_PATTERN: Final = r"with version (\d{1,18}) of (\S+), and was healthy with (?:version (\d{1,18})|an older)"
 
 EVENT_REASON: Final = "NewVersionCrashes"
 MIN_CRASHES: Final = 2
@@ -26,7 +29,7 @@ PROVEN_MS: Final = 3_600_000
 TIMESTAMP_ERROR_MS: Final = 999
 """Kubernetes rounds its timestamps down to seconds."""
 MAX_NAMED: Final = 3
-_RECORD: Final = re.compile(sentences.CRASH_PATTERN)
+_RECORD: Final = re.compile(CRASH_PATTERN)
 
 
 class Use(NamedTuple):
@@ -56,7 +59,7 @@ class Failure(NamedTuple):
         names = output.few(sorted(each.name for each in self.pods), MAX_NAMED)
         before = f"version {self.working}" if self.working else "an older one"
         how = f"exited with code {self.crash.exit_code}" if self.crash.exit_code else "ended, or was stopped by a probe"
-        versions = sentences.CRASH.format(version=self.version, secret=self.secret, before=before)
+        versions = CRASH.format(version=self.version, secret=self.secret, before=before)
         return f"{pod.workload} in {pod.namespace} {versions}: container {self.crash.container} {how} ({names})"
 
     def remedy(self) -> str:

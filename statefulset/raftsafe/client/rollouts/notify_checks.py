@@ -13,7 +13,7 @@ from typing import Final
 from raftsafe.kube import pod_status
 from raftsafe.model.api.answers import Sidecar
 from raftsafe.model.kube.documents import Document
-from raftsafe.sidecar.wire.sentences import NotifyWords
+from raftsafe.sidecar.wire.reasons import NotifyWords
 
 ENTRYPOINT_MS: Final = 30_000
 """How long a Ready pod has to start its process. Without a readiness probe, it is Ready while an entrypoint runs."""

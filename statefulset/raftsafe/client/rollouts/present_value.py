@@ -14,7 +14,7 @@ from raftsafe.model.api.answers import HIDDEN, Standing
 from raftsafe.model.api.answers_consumers import Consumers
 from raftsafe.model.api.roles import CHECK_FAILS, Assignment, Check, check_of, combined
 from raftsafe.model.kube.workload import JOB_KINDS
-from raftsafe.sidecar.wire.sentences import TIMED_OUT, NotifyWords
+from raftsafe.sidecar.wire.reasons import TIMED_OUT, NotifyWords
 
 _MAX_WORKLOADS_SHOWN: Final = 5
 _STATUS: Final = re.compile(re.escape(NotifyWords.ANSWERED) + r"(\d{3})\b")

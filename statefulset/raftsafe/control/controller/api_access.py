@@ -20,9 +20,9 @@ import ssl
 from typing import Final
 
 from raftsafe.kube.errors import CredentialsError, ForbiddenError, UntrustedServerError
+from raftsafe.kube.pod_status import SERVER_UNTRUSTED, TOKEN_REJECTED
 from raftsafe.kube.transport.http import Link
 from raftsafe.kube.transport.stream import Stream, dial, secured
-from raftsafe.sidecar.wire import sentences
 
 log = logging.getLogger("safe-control")
 
@@ -54,7 +54,7 @@ class ApiAccess:
         """
         if isinstance(error, CredentialsError | UntrustedServerError):
             self._since = now if self._since is None else self._since
-            trouble = sentences.TOKEN_REJECTED if isinstance(error, CredentialsError) else sentences.SERVER_UNTRUSTED
+            trouble = TOKEN_REJECTED if isinstance(error, CredentialsError) else SERVER_UNTRUSTED
             if now - self._since >= _LASTING_SECONDS and trouble != self.trouble:
                 log.error("this replica can only admit pods until the kubelet renews its files: %s", trouble)
                 self.trouble = trouble

@@ -21,8 +21,8 @@ from raftsafe.kube import pod_status, pod_summary
 from raftsafe.kube.pod_summary import pick
 from raftsafe.model.api.answers import Secret, Sidecar, Verdict
 from raftsafe.model.kube.workload import JOB_KINDS
+from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 from raftsafe.sidecar.wire import reasons
-from raftsafe.sidecar.wire.sentences import RESTART_DUE
 
 SHORT_DELAY_SECONDS: Final = 45.0
 """How long a problem must last before it is reported. A pod, its secret and the grant are often created together."""

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from raftsafe.control.identity.decide import FILES, ROTATED_KEYS_FILE
-from raftsafe.sidecar.wire.sentences import NODE_ERROR
+from raftsafe.model.errors import NODE_ERROR
 
 NODE_TIMEOUT_SECONDS: Final = 60
 """How long `safe-node` may take to generate or read an identity."""

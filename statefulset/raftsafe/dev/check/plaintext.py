@@ -16,8 +16,8 @@ from raftsafe.client.errors import USAGE
 from raftsafe.dev.check.context import Context, StepError, StepResult
 from raftsafe.dev.check.refusals import values_in
 from raftsafe.install.installation import DELIVERY_AUDIENCE
+from raftsafe.sidecar.files.volume import NOT_IN_MEMORY
 from raftsafe.sidecar.settings import mounts
-from raftsafe.sidecar.wire import sentences
 
 MIN_VALUE_BYTES: Final = 8
 """Shorter values would be found by chance."""
@@ -121,7 +121,7 @@ def _verify_disk_is_refused(context: Context) -> None:
         for path in sorted(target.rglob("*"), reverse=True):
             path.rmdir() if path.is_dir() and not path.is_symlink() else path.unlink()
         target.rmdir()
-    if done.code != USAGE or sentences.NOT_IN_MEMORY not in done.err or written:
+    if done.code != USAGE or NOT_IN_MEMORY not in done.err or written:
         seen = f"exit code {done.code}: {done.err.strip()}" + (f"; wrote {len(written)} files" if written else "")
         raise StepError(f"a sidecar to refuse {target}, which is not a tmpfs, with code {USAGE}", seen)
 

@@ -5,7 +5,7 @@ import pytest
 from raftsafe.control.controller.api_access import ApiAccess
 from raftsafe.control.controller.settings import SettingsError, load
 from raftsafe.kube.errors import UnavailableError, UntrustedServerError, error_for_status
-from raftsafe.sidecar.wire.sentences import SERVER_UNTRUSTED, TOKEN_REJECTED
+from raftsafe.kube.pod_status import SERVER_UNTRUSTED, TOKEN_REJECTED
 
 
 @pytest.mark.parametrize(

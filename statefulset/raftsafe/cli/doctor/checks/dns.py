@@ -12,7 +12,7 @@ from raftsafe.cli.doctor.facts import Facts, Installed, Unknown
 from raftsafe.cli.doctor.finding import Finding, few, node_statuses
 from raftsafe.kube import pod_status
 from raftsafe.model.kube.documents import Document
-from raftsafe.sidecar.wire import sentences
+from raftsafe.sidecar.wire.reasons import UNRESOLVED
 
 _CACHE_MS = 35_000
 """For this long, cluster DNS may still answer that a new name does not exist."""
@@ -66,7 +66,7 @@ def _pods_without_dns(facts: Facts, installed: Installed) -> list[str]:
     failing = {
         f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
         for pod, last_log_line in installed.pending_pods
-        if sentences.UNRESOLVED in last_log_line and _uses_cluster_dns(pod["spec"])
+        if UNRESOLVED in last_log_line and _uses_cluster_dns(pod["spec"])
     }
     return sorted(failing - installed.blocking_policies.keys())
 

@@ -11,9 +11,9 @@ from raftsafe.cli.doctor.finding import Finding, few, installation_check, node_s
 from raftsafe.control.controller import refusals
 from raftsafe.install.installation import IDENTITY, MUTATING, VALIDATING, webhook_name
 from raftsafe.kube import pod_status
+from raftsafe.kube.pod_status import TOKEN_REJECTED
 from raftsafe.model import shell
 from raftsafe.model.errors import NODE_TOKEN_REJECTED
-from raftsafe.sidecar.wire import sentences
 from raftsafe.terminal import output
 
 _RENEWAL_WAIT: Final = "the kubelet renews tokens within about 10 minutes"
@@ -124,7 +124,7 @@ def _check_api_access(facts: Facts, installed: Installed, ready: int) -> Iterato
     if not (troubles := installed.control_troubles):
         return
     what = few([f"{pod}: {trouble}" for pod, trouble in sorted(troubles.items())])
-    if set(troubles.values()) == {sentences.TOKEN_REJECTED}:
+    if set(troubles.values()) == {TOKEN_REJECTED}:
         restart = commands.kubectl(facts, "rollout restart deployment/safe-control")
         remedy = f"{_RENEWAL_WAIT}; for new ones now, run {restart}"
     else:

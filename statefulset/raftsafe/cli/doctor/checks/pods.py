@@ -11,7 +11,8 @@ from raftsafe.cli.doctor.facts import Facts, Installed, Unknown
 from raftsafe.cli.doctor.finding import Finding, few, installation_check, newest_warning, node_statuses, recent_events
 from raftsafe.install.installation import CONTROL, STATEFULSET
 from raftsafe.kube import pod_status
-from raftsafe.sidecar.wire import sentences
+from raftsafe.kube.pod_status import CORDONED
+from raftsafe.model.errors import HINT
 from raftsafe.terminal import output
 
 STARTING: Final = "is starting"
@@ -120,7 +121,7 @@ def _pod_problems(
             yield drained
             continue
         # A container's error message may end with its own remedy, after "hint: ".
-        problem, _, hint = (image or _why_not_ready(facts, installed, pod)).partition(sentences.HINT)
+        problem, _, hint = (image or _why_not_ready(facts, installed, pod)).partition(HINT)
         yield pod["metadata"]["name"], problem.strip(), hint or _remedy(facts, problem, owner, document, pod)
     if len(owned_pods) < wanted:
         creator_kind = "StatefulSet" if name.startswith("StatefulSet") else "ReplicaSet"
@@ -134,7 +135,7 @@ def _drained_member(facts: Facts, installed: Installed, pod: Any) -> tuple[str, 
     """Return (pod, problem, remedy) if safe-control reports that a cordoned Kubernetes node keeps this pod pending."""
     name = pod["metadata"]["name"]
     note = "" if isinstance(installed.replacement, Unknown) else installed.replacement.get(name, "")
-    if sentences.CORDONED not in note or pod_status.machine(pod):
+    if CORDONED not in note or pod_status.machine(pod):
         return None
     problem = f"is pending, and safe-control reports: {note[: 2 * pod_status.MAX_PROBLEM_LENGTH]}"
     replace = commands.safe(facts, f"replace {name}")

@@ -23,8 +23,9 @@ from raftsafe.kube import pod_status
 from raftsafe.model import grants
 from raftsafe.model.api.answers import Secret, Sidecar
 from raftsafe.model.kube import cut_off
-from raftsafe.sidecar.wire import reasons, sentences
-from raftsafe.sidecar.wire.sentences import NotifyWords
+from raftsafe.sidecar.settings.render_rules import NOT_IN_PLACE
+from raftsafe.sidecar.wire import reasons
+from raftsafe.sidecar.wire.reasons import TIMED_OUT, NotifyWords
 from raftsafe.terminal import output
 from raftsafe.version import DOCS
 
@@ -221,7 +222,7 @@ def _check_not_started(facts: Facts, connected: Collection[str]) -> Iterator[Fin
                 remedy = (
                     "provide what the volume needs, such as a ConfigMap or its key; the pod then starts automatically"
                 )
-            elif sentences.TIMED_OUT in problem and network.is_node_policy_broken(facts):
+            elif TIMED_OUT in problem and network.is_node_policy_broken(facts):
                 problem = f"the store's {network.NODE_POLICY} is missing or changed: {problem}"
                 remedy = f"{commands.reapply(facts)} restores it"
             yield Finding("sidecars", "FAIL", f"{name} does not start: {problem}", remedy)
@@ -289,7 +290,7 @@ def _check_write_errors(present: Sequence[Sidecar]) -> Iterator[Finding]:
 
 def _only_lacks_secrets(sidecar: Sidecar) -> bool:
     """Return whether files cannot be rendered only because of secrets that another check reports as missing."""
-    endings = tuple(f": {name} {sentences.NOT_IN_PLACE}" for name in missing_secrets(sidecar))
+    endings = tuple(f": {name} {NOT_IN_PLACE}" for name in missing_secrets(sidecar))
     causes = (sidecar.render or "").split("; ")
     return sidecar.error == reasons.RENDER_FAILED and all(cause.endswith(endings) for cause in causes)
 

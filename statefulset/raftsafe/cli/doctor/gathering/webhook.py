@@ -16,8 +16,8 @@ from raftsafe.control.controller.api_access import ask_readiness
 from raftsafe.install.installation import CONTROL, WEBHOOK_PORT, service_host
 from raftsafe.kube import pod_status
 from raftsafe.kube.errors import port_forward_timeout
+from raftsafe.kube.pod_status import SERVER_UNTRUSTED, TOKEN_REJECTED
 from raftsafe.kube.transport.stream import NoRouteError, Stream, TunneledTls
-from raftsafe.sidecar.wire import sentences
 
 if TYPE_CHECKING:
     from raftsafe.kube.kubeconfig import KubeconfigUser
@@ -69,7 +69,7 @@ class Handshakes:
 
         def ask(stream: Stream) -> None:
             with contextlib.suppress(OSError):
-                if (answer := ask_readiness(stream, host)) in (sentences.TOKEN_REJECTED, sentences.SERVER_UNTRUSTED):
+                if (answer := ask_readiness(stream, host)) in (TOKEN_REJECTED, SERVER_UNTRUSTED):
                     self.troubles[pod] = answer
 
         host = service_host(CONTROL, self._namespace)

@@ -14,9 +14,8 @@ from raftsafe.cli.doctor.moves.causes import about, quoting
 from raftsafe.cli.doctor.moves.objects import Object, dig_list
 from raftsafe.cli.doctor.moves.prediction import Workload
 from raftsafe.cli.doctor.moves.scene import Scene, Trial
-from raftsafe.control.injector.admission import MAX_WARNING_CHARS
+from raftsafe.control.injector.admission import DENIAL, MAX_WARNING_CHARS, MORE_WARNINGS
 from raftsafe.control.injector.sizing.resources import YIELDS
-from raftsafe.sidecar.wire import sentences
 
 _MAX_QUOTED_CHARS: Final = 600
 _POSITION: Final = re.compile(r"\[[0-9]+\]")
@@ -68,7 +67,7 @@ def _denial(scene: Scene, workload: Workload, trial: Trial) -> Iterator[Finding]
 
 
 def _remedy(scene: Scene, denial: str) -> str:
-    if sentences.DENIAL in denial:
+    if DENIAL in denial:
         return "correct the pod template"
     if "failed calling webhook" in denial:
         return "run `safe doctor`, and check again"
@@ -93,7 +92,7 @@ def _warnings(scene: Scene, workload: Workload, trial: Trial) -> Iterator[Findin
 
 def _is_predicted(workload: Workload, warning: str) -> bool:
     """Return whether the prediction has this warning of the webhook, which shortens each and counts the last ones."""
-    if warning.endswith(sentences.MORE_WARNINGS):
+    if warning.endswith(MORE_WARNINGS):
         return bool(workload.warnings)
     return any(_one_line(each[:MAX_WARNING_CHARS]) == _one_line(warning) for each in workload.warnings)
 

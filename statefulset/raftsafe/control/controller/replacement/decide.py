@@ -21,8 +21,8 @@ from raftsafe.control.controller.replacement.facts import Absence, Facts, Member
 from raftsafe.control.controller.replacement.record import Outage, Record, Replacement
 from raftsafe.install.installation import KEEP_CLEAR, KEEP_ZONE_CLEAR
 from raftsafe.kube import pod_status, scheduling
+from raftsafe.kube.pod_status import CORDONED
 from raftsafe.model.kube.documents import Document
-from raftsafe.sidecar.wire import sentences
 
 ABANDONED_AFTER_SECONDS: Final = 60.0
 """After this long, safe-control drops a manual replacement that has deleted nothing, as its command has ended."""
@@ -202,7 +202,7 @@ def _consider(facts: Facts, member: Member, outage: Outage | None, after: float 
         state = "cordoned" if absent.drained else "not ready"
         return _Step(f"{member.name} is not replaced: {machine} is {state}, but the member is still connected")
     lost = "has been gone" if _is_node_deleted(facts, absent) else "has been down"
-    state = sentences.CORDONED if absent.drained else lost
+    state = CORDONED if absent.drained else lost
     down = f"{machine} {state} since {_format_time(outage.since)}"
     prefix = f"{member.name} is not replaced yet ({down}): "
     if after is None:

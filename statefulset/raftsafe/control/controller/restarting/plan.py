@@ -16,7 +16,8 @@ from raftsafe.kube.pod_summary import pick
 from raftsafe.model import shell
 from raftsafe.model.api.answers import Sidecar
 from raftsafe.model.kube import workloads as workload_rules
-from raftsafe.sidecar.wire import reasons, sentences
+from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
+from raftsafe.sidecar.wire import reasons
 from raftsafe.terminal import output
 
 RESTARTED_AT: Final = workload_rules.RESTARTED_AT
@@ -84,7 +85,7 @@ def outdated(
             continue
         state = workloads.setdefault(workload(pod), Outdated())
         state.cannot_start = state.cannot_start or cannot_start(receipt)
-        if receipt.notify == sentences.RESTART_DUE or pod["name"] in rejected:
+        if receipt.notify == RESTART_DUE or pod["name"] in rejected:
             state.pods.append(pod)
         if receipt.error not in (reasons.NO_SPACE, reasons.WRITE_FAILED):  # such a pod is not waited for
             state.versions = state.versions or {}

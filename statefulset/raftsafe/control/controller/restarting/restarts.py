@@ -45,7 +45,7 @@ from raftsafe.kube.api import Api, utc_now
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.model.api.answers import Sidecar
 from raftsafe.model.kube import rolling_update
-from raftsafe.sidecar.wire import sentences
+from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 
 __all__ = ["ACTIVE_SECONDS", "CANNOT_DELETE", "Receipts", "Restarts", "TrialRestart", "log"]
 
@@ -354,4 +354,4 @@ def _may_need_restart(receipt: Sidecar) -> bool:
     """Return whether a sidecar asks for a restart, or may have started with an undone version. Such a pod is
     replaced without waiting for its sidecar's debounce.
     """
-    return receipt.notify == sentences.RESTART_DUE or bool(receipt.tries_at_startup and receipt.started)
+    return receipt.notify == RESTART_DUE or bool(receipt.tries_at_startup and receipt.started)

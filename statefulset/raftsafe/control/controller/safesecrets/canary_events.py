@@ -28,8 +28,8 @@ from raftsafe.kube.api import NAMES_ONLY, Api, utc_now
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers import Canary
+from raftsafe.model.basic import WHY_NOT_KEPT
 from raftsafe.model.kube import kube_paths
-from raftsafe.sidecar.wire import sentences
 
 log = logging.getLogger("safe-control")
 
@@ -175,7 +175,7 @@ class CanaryEvents:
 
     def _needs_event(self, secret: str, canary: Canary) -> bool:
         """Return whether the canary has begun, is in a served namespace, and took its last step recently."""
-        if canary.why == sentences.WHY_NOT_KEPT:  # the undo had its Event before the cleanup
+        if canary.why == WHY_NOT_KEPT:  # the undo had its Event before the cleanup
             return False
         has_begun = bool(canary.pod) or canary.is_replacing_pods or canary.state == "undone"
         namespace, _ = _subject(secret, canary)

@@ -53,8 +53,10 @@ from raftsafe.model.api.answers import Secret, Version
 from raftsafe.model.errors import LEVEL_TOO_LOW
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.documents import MutableDocument
-from raftsafe.sidecar.wire import sentences
 from raftsafe.sidecar.wire.reasons import VOLUME_FULL
+
+# Separates the warnings from the message of a SafeSecret's Ready condition.
+WARNING: Final = "; warning: "
 
 log = logging.getLogger("safe-control")
 
@@ -314,9 +316,9 @@ class SecretReconciler:
             return self._with_failing_checks(resource, status)
         message = reconcile.ready_condition(resource["status"]).get("message", "")
         # The status is the only record of the step that was last reported, possibly by another replica or release.
-        reported_step, _, _ = message.partition(sentences.WARNING)
+        reported_step, _, _ = message.partition(WARNING)
         if reported_step != ready["message"]:
-            message = sentences.WARNING.join([ready["message"], *self._store.canary_gaps(reconcile.name_of(resource))])
+            message = WARNING.join([ready["message"], *self._store.canary_gaps(reconcile.name_of(resource))])
         message = textwrap.shorten(message, reconcile.MAX_MESSAGE_CHARS)
         return status | {"conditions": [ready | {"message": message}, *others]}
 
@@ -326,7 +328,7 @@ class SecretReconciler:
             return status
         ready, *others = status["conditions"]
         warnings = self._store.failing_checks(reconcile.name_of(resource))
-        message = sentences.WARNING.join([ready["message"], *warnings])[: reconcile.MAX_MESSAGE_CHARS]
+        message = WARNING.join([ready["message"], *warnings])[: reconcile.MAX_MESSAGE_CHARS]
         return status | {"conditions": [ready | {"message": message}, *others]}
 
     def _report_delivery(self, resource: MutableDocument, stored: Secret | None) -> float:

@@ -9,8 +9,8 @@ from raftsafe.cli.doctor.findings import examine
 from raftsafe.cli.doctor.gathering import gather
 from raftsafe.client.retries import Failure
 from raftsafe.control.controller.replacement.facts import Member
+from raftsafe.kube.pod_status import SERVER_UNTRUSTED, TOKEN_REJECTED
 from raftsafe.node.kube.kube_api import _describe_error_status
-from raftsafe.sidecar.wire.sentences import SERVER_UNTRUSTED, TOKEN_REJECTED
 
 from ..healthy import facts, installed, levels, node, said
 

@@ -10,8 +10,8 @@ from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import in_cluster
 from raftsafe.kube.errors import UnavailableError
 from raftsafe.model.api.answers import Canary
+from raftsafe.model.basic import WHY_NOT_KEPT
 from raftsafe.node.store.canary import FirstPod
-from raftsafe.sidecar.wire.sentences import WHY_NOT_KEPT
 
 from .....fakes.answers import made
 
