@@ -8,11 +8,13 @@ import contextlib
 import json
 import os
 import shlex
+import ssl
 import subprocess
 import time
 from collections.abc import Callable
 from typing import Any
 
+import urllib3
 import yaml
 from kubernetes import client, config, stream
 from kubernetes.client.exceptions import ApiException
@@ -82,6 +84,9 @@ class Driver:
         self.api: Any = Patient(self.login.api)
         self.core = client.CoreV1Api(config.new_client_from_config(os.environ["KUBECONFIG"], self.login.context))
         self.core.api_client.configuration.retries = False
+        context = urllib3.util.create_urllib3_context()
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the lab's CA has no key usage extension
+        self.core.api_client.rest_client.pool_manager.connection_pool_kw["ssl_context"] = context
         self.storage = storage.Storage((), 0, "")
         self.program = SAFE
 
