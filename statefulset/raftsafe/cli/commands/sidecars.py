@@ -36,6 +36,8 @@ def _describe_state(receipt: Sidecar, not_ready_node: str) -> str:
     """
     if not receipt.connected and receipt.error == reasons.NODE_BEHIND:
         return f"refused {output.when(receipt.since_ms)}: it has newer data than this store; recreate the pod"
+    if not receipt.connected and receipt.error == reasons.VERSION:
+        return f"refused {output.when(receipt.since_ms)}: its sidecar is too old for this store; recreate the pod"
     if not_ready_node:
         return f"left {output.when(receipt.since_ms)}: its Kubernetes node {not_ready_node} is NotReady"
     if not receipt.connected:

@@ -142,11 +142,6 @@ class Options:
         """The names of the requested secrets. Empty means all that are granted, unless `only_referenced`."""
         return tuple(filter(None, self.environment.get("SAFE_SECRETS", "").split(",")))
 
-    @property
-    def optional_files(self) -> list[str]:
-        """The paths of the rendered files that the pod does not wait for."""
-        return self.environment.get("SAFE_OPTIONAL_FILES", "").split(",")
-
     @functools.cached_property
     def rules(self) -> tuple[RenderRule, ...]:
         """The rules of the `render` annotation. Raises PodDenied if it is invalid."""

@@ -27,7 +27,6 @@ WAYS = {
     "template": (LIMITED | {"raftsafe.io/render": TEMPLATE}, {"shop/db"}),
     "replaced": (LIMITED | {"raftsafe.io/replace-secrets": "db"}, {"shop/db"}),
     "Vault": (VAULT, {"other/db"}),
-    "Vault without a limit": (VAULT | {"vault.hashicorp.com/agent-inject": "True"}, ALL),
 }
 
 

@@ -12,7 +12,7 @@ from raftsafe.terminal import output
 REMEDY: Final = "recreate these pods, for example with `kubectl rollout restart`; they keep their files until then"
 
 
-def limits(sidecars: Sequence[Sidecar]) -> Iterator[Finding]:
+def check_refused(sidecars: Sequence[Sidecar]) -> Iterator[Finding]:
     """Report the refused pods. Neither a change nor a withdrawal reaches them."""
     if refused := sorted(map(full_name, filter(is_refused, sidecars))):
         count = output.counted(len(refused), "pod has", "pods have")

@@ -46,7 +46,7 @@ def sidecars(facts: Facts) -> Iterator[Finding]:
         return
     present = _present_sidecars(facts, facts.sidecars)
     connected = {full_name(sidecar) for sidecar in present if sidecar.connected}
-    not_rejected = [sidecar for sidecar in present if not _is_ahead_of_store(sidecar)]
+    not_rejected = [sidecar for sidecar in present if not _is_rejected(sidecar)]
     restartable = crashes.safe_to_restart(facts, present)  # for the warnings whose remedy replaces the pod
     findings = [
         *_check_former_store(facts, present),
@@ -54,6 +54,7 @@ def sidecars(facts: Facts) -> Iterator[Finding]:
         *_check_empty(facts, present),
         *_check_not_started(facts, connected),
         *_check_rejected(present),
+        *old_sidecars.check_refused(present),
         *restored.check_lost_versions(facts, present),
         *_check_write_errors(not_rejected),
         *_check_disconnected(facts, present),
@@ -66,7 +67,6 @@ def sidecars(facts: Facts) -> Iterator[Finding]:
     caveats = _caveats(facts)
     what = f"{len(present)} connected, up to date{caveats}"
     yield from findings or [Finding("sidecars", "ok", what, note=what if caveats else "")]
-    yield from old_sidecars.limits(restartable)
 
 
 def _present_sidecars(facts: Facts, reported: Sequence[Sidecar]) -> list[Sidecar]:
@@ -333,7 +333,7 @@ def _check_disconnected(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Fi
     policies = installed.blocking_policies
     causes = _cut_off_causes(facts, installed)
     lost = {full_name(sidecar) for sidecar in present if not sidecar.connected}
-    rejected = {full_name(sidecar) for sidecar in present if _is_ahead_of_store(sidecar)}
+    rejected = {full_name(sidecar) for sidecar in present if _is_rejected(sidecar)}
     by_cause: dict[str, list[str]] = {}
     for pod in sorted((lost | causes.keys()) - rejected):
         if pod in policies:
@@ -438,6 +438,10 @@ def _group_by_problem(symptom: str, problems: Mapping[str, str]) -> Iterator[Fin
         cause, _, remedy = problem.partition(NotifyWords.REMEDY)
         remedy = remedy or f"see {DOCS}/using.md#notify-the-application"
         yield Finding("sidecars", "warn", f"{len(pods)} {symptom}: {few(pods)} ({cause})", remedy)
+
+
+def _is_rejected(sidecar: Sidecar) -> bool:
+    return _is_ahead_of_store(sidecar) or old_sidecars.is_refused(sidecar)
 
 
 def _is_ahead_of_store(sidecar: Sidecar) -> bool:

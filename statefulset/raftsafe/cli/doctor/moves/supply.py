@@ -56,7 +56,7 @@ def needs(workload: Workload) -> dict[str, _Need]:
         return {}
     found = _replacement_needs(workload.plan) if workload.plan else {}
     variable_rules = render_rules.parse_env(options.environment.get("SAFE_ENV", "")).values()
-    rules = [*variable_rules, *(rule for rule in options.rules if rule.path not in options.optional_files)]
+    rules = [*variable_rules, *options.rules]
     # The webhook adds even the optional replaced secrets to `options.secrets`.
     private = set(workload.plan.private if workload.plan else ())
     listed = (name for name in options.secrets if name not in private)

@@ -21,7 +21,7 @@ from raftsafe.sidecar.notify.send import http_request
 open("/proc/sys/net/ipv6/conf/all/disable_ipv6", "w").write("1")
 listening = _listen({ALL!r}, 8500)
 socket.create_connection(("127.0.0.1", 8500), 5)
-print(http_request("GET", "http://localhost:1/", 5))
+print(http_request("GET", "http://localhost:1/", 5).error)
 """
 
 
