@@ -14,11 +14,8 @@ from raftsafe.sidecar.files import tree
 from raftsafe.sidecar.files.generations import GENERATION
 from raftsafe.sidecar.files.tree import DIRECTORY_MODE, STATUS_TMP
 from raftsafe.sidecar.settings.environment import ALLOW_DISK, SettingsError
-from raftsafe.sidecar.settings.mounts import MEMORY, file_system
+from raftsafe.sidecar.settings.mounts import MEMORY, NOT_IN_MEMORY, file_system
 from raftsafe.sidecar.settings.render_rules import ENV_PROGRAM
-
-NOT_IN_MEMORY: Final = "not in memory"
-"""`safe dev --check` looks for these words in the sidecar's log."""
 
 
 def prepare(target: str, allow_disk: bool) -> None:

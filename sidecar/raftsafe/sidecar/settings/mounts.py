@@ -5,6 +5,8 @@ from typing import Final
 
 MEMORY: Final = frozenset({"tmpfs", "ramfs"})
 """The file systems in memory. tmpfs can be swapped out, but the kubelet refuses swap or mounts tmpfs `noswap`."""
+NOT_IN_MEMORY: Final = "not in memory"
+"""`safe dev --check` looks for these words in the sidecar's log."""
 MOUNTS: Final = "/proc/self/mountinfo"
 
 

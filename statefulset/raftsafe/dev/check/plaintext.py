@@ -16,8 +16,8 @@ from raftsafe.client.errors import USAGE
 from raftsafe.dev.check.context import Context, StepError, StepResult
 from raftsafe.dev.check.refusals import values_in
 from raftsafe.install.installation import DELIVERY_AUDIENCE
-from raftsafe.sidecar.files.volume import NOT_IN_MEMORY
 from raftsafe.sidecar.settings import mounts
+from raftsafe.sidecar.settings.mounts import NOT_IN_MEMORY
 
 MIN_VALUE_BYTES: Final = 8
 """Shorter values would be found by chance."""
