@@ -45,15 +45,11 @@ def test_any_other_word_is_only_counted(error_of, word):
 @pytest.mark.parametrize("command", ["get db", "put db", "delete db", "rollout status db", "grant db demo/web"])
 @pytest.mark.parametrize("option", ["-n demo", "-ndemo", "--namespace=demo"])
 def test_a_namespace_before_the_command_is_moved_behind_it(error_of, option, command):
-    assert "put `-n demo` after the command" in error_of(f"{option} {command}")
+    error = error_of(f"{option} {command}")
+    assert "put it after the command" in error and "--store-namespace" in error
 
 
-@pytest.mark.parametrize("command", ["seal db", "sidecars --secret db"])
-def test_a_command_without_a_namespace_option_needs_the_full_name(error_of, command):
-    assert "write the secret as demo/NAME" in error_of(f"-n demo {command}")
-
-
-@pytest.mark.parametrize("typed", ["get db", "--store-namespace other get db", "-n demo get Hunter2", "get Db -n a"])
+@pytest.mark.parametrize("typed", ["get db", "--store-namespace other get db", "get Hunter2 -n demo", "get Db -n a"])
 def test_another_wrong_name_is_not_blamed_on_the_place_of_the_namespace(error_of, typed):
     error = error_of(typed)
     assert "expected NAMESPACE/NAME" in error and "after the command" not in error

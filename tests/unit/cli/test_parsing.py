@@ -34,7 +34,7 @@ def test_commands_do_not_quote_unknown_arguments(path: tuple[str, ...], capfd: p
         assert CANARY not in out + error and "hint: " in error, (words, error)
 
 
-@pytest.mark.parametrize("words", [[CANARY], ["--" + CANARY, "list"], ["--namespace", CANARY.upper(), "list"]])
+@pytest.mark.parametrize("words", [[CANARY], ["--" + CANARY, "list"], ["--store-namespace", CANARY.upper(), "list"]])
 def test_top_level_command_does_not_quote_unknown_arguments(
     words: list[str], capfd: pytest.CaptureFixture[str]
 ) -> None:

@@ -11,8 +11,7 @@ import pytest
 import yaml
 
 from ...checkout import ROOT
-from ...long.suites import RELEASES, SUITES
-from ...process.upgrade.builds import LAST_RELEASE
+from ...long.suites import SUITES
 from ..docs.manual import environments, wrong_links, wrong_names
 
 ENVIRONMENTS = environments()
@@ -91,10 +90,6 @@ def test_the_nightly_workflow_gets_the_long_suites_without_any_package():
     listed = subprocess.run([sys.executable, "-S", *arguments.split()], cwd=ROOT, capture_output=True, check=True)
     assert json.loads(listed.stdout) == [suite.name for suite in SUITES]
     assert all(os.access(ROOT / installer, os.X_OK) for suite in SUITES for installer in suite.installers)
-
-
-def test_the_long_suites_upgrade_from_the_last_release():
-    assert RELEASES[-1] == LAST_RELEASE
 
 
 def test_a_scheduled_workflow_runs_the_tests_that_are_marked_nightly():

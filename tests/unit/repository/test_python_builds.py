@@ -11,7 +11,8 @@ NEEDS_NEW_LIBC = re.compile(r"\b(?:memfd_create|pidfd_open|pidfd_send_signal|cop
 def sources() -> Iterator[tuple[Path, str]]:
     for package in ("node", "sidecar", "statefulset", "tests"):
         for path in (THIS_FILE.parents[3] / package).rglob("*.py"):
-            if path != THIS_FILE:
+            # That test works around such a call in the first release.
+            if path != THIS_FILE and path.name != "test_first_release.py":
                 yield path, path.read_text("utf-8")
 
 

@@ -13,6 +13,8 @@ from hypothesis import strategies as st
 
 from raftsafe.terminal import reader
 
+from ...checkout import ROOT
+
 
 @pytest.fixture(autouse=True)
 def fresh():
@@ -70,7 +72,7 @@ def test_an_error_does_not_repeat_the_path(path):
     assert "hunter2" not in str(caught.value)
 
 
-PACKAGE = Path(reader.__file__).parents[1]
+PACKAGE = ROOT / "statefulset/raftsafe"
 OWN_FILES = ("terminal/reader.py", "control/", "dev/", "install/")
 """These take no path to read from a user of `safe`: they read what the package ships, mounts or wrote itself."""
 READS = {"open", "fdopen", "read_text", "read_bytes", "readline", "readlines", "File", "input", "FileInput"}

@@ -10,7 +10,7 @@ from an earlier store. `render` and `notify` are the errors from rendering templ
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -28,16 +28,19 @@ lazy from raftsafe.client.rollouts.census import Census
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
 
+_REFUSALS: Final = {
+    reasons.NODE_BEHIND: "it has newer data than this store",
+    reasons.VERSION: "its sidecar is too old for this store",
+}
+
 
 def _describe_state(receipt: Sidecar, not_ready_node: str) -> str:
     """Describe a sidecar's problems, the most important first, or return "ok".
 
     `not_ready_node` is the pod's Kubernetes node if that is NotReady, and otherwise "".
     """
-    if not receipt.connected and receipt.error == reasons.NODE_BEHIND:
-        return f"refused {output.when(receipt.since_ms)}: it has newer data than this store; recreate the pod"
-    if not receipt.connected and receipt.error == reasons.VERSION:
-        return f"refused {output.when(receipt.since_ms)}: its sidecar is too old for this store; recreate the pod"
+    if not receipt.connected and receipt.error in _REFUSALS:
+        return f"refused {output.when(receipt.since_ms)}: {_REFUSALS[receipt.error]}; recreate the pod"
     if not_ready_node:
         return f"left {output.when(receipt.since_ms)}: its Kubernetes node {not_ready_node} is NotReady"
     if not receipt.connected:

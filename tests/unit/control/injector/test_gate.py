@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 
 from raftsafe.cli.doctor.moves import charges
 from raftsafe.model.kube import pods as requested
-from raftsafe.node.rotations import pod_status
+from raftsafe.model.kube.pod import decode
+from raftsafe.node.kube import health
 from raftsafe.sidecar.files import tree
 from raftsafe.sidecar.files.generations import Generations
 from raftsafe.sidecar.files.inventory import FilesUpdate
@@ -149,5 +150,6 @@ def test_the_store_takes_the_gate_neither_for_a_sidecar_nor_for_the_application(
     done = injected(pod({"raftsafe.io/secrets": "db"}))
     assert requested.requests(done, "raftsafe") == [("run", {"shop/db"}, set())]
     states = [{"name": name, "state": {"running": {}}, "restartCount": 1} for name in init_names(done)]
-    status = pod_status.parse(done | {"status": {"phase": "Pending", "initContainerStatuses": states}})
+    observed = decode(done | {"status": {"phase": "Pending", "initContainerStatuses": states}})
+    status = health.of(observed, health.probe_times(observed))
     assert (status.running, status.crashes) == (False, 0)

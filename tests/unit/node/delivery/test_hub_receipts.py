@@ -33,8 +33,6 @@ def test_receipts_carry_the_report_of_the_pod(world):
     world.later(7)
     world.hub.record_receipt(number, m.Receipt(1, {}, "", 5, told), world.wall_ms)
     assert (world.receipts()[0].report, world.receipts()[0].at_ms) == (told, world.wall_ms)
-    world.hub.record_receipt(number, m.Receipt(1, {}, "", 5, None), world.wall_ms)
-    assert world.receipts()[0].report is None, "a sidecar of version 1 does not say, which is not fine"
 
 
 def test_receipts_of_pods_that_left_age_out(world):

@@ -147,7 +147,7 @@ def test_user_without_permissions_gets_skipped_checks_instead_of_ok(doctor: Any,
 
 
 def test_namespace_that_cannot_hold_an_installation_is_explained(doctor: Any) -> None:
-    code, checks, error = doctor("-n", "kube-own")
+    code, checks, error = doctor("--store-namespace", "kube-own")
     assert code in (1, 3) and "internal" not in error
     assert all("kube-own" in each["what"] for each in checks.get("install", ()))
 
