@@ -78,16 +78,17 @@ def template_breaks_out(world: World) -> str:
 
 
 def notify_elsewhere(world: World) -> str:
-    return _init(world, "notify", _mount(world, "notify"), SAFE_NOTIFY="http POST http://169.254.169.254/latest")
+    """An address that is no loopback address. This one stays on the host even if the sidecar accepts it."""
+    return _init(world, "notify", _mount(world, "notify"), SAFE_NOTIFY="http POST http://0.0.0.0:1/")
 
 
 def notify_by_name(world: World) -> str:
     """A name that is this pod's at first and another's later (DNS rebinding)."""
-    return _init(world, "rebind", _mount(world, "rebind"), SAFE_NOTIFY="http POST http://localtest.me:8080/")
+    return _init(world, "rebind", _mount(world, "rebind"), SAFE_NOTIFY="http POST http://rebound.localhost:1/")
 
 
 def notify_with_credentials(world: World) -> str:
-    return _init(world, "userinfo", _mount(world, "userinfo"), SAFE_NOTIFY="http POST http://127.0.0.1@evil.example/")
+    return _init(world, "userinfo", _mount(world, "userinfo"), SAFE_NOTIFY="http POST http://127.0.0.1@127.0.0.2:1/")
 
 
 def wrong_server(world: World) -> str:
@@ -200,7 +201,7 @@ ATTACKS = [
     Attack("render: absolute path", "pod", "exit 2 SAFE_RENDER", rendered_absolute),
     Attack("render: over our own names", "pod", "exit 2 SAFE_RENDER", rendered_over_ours),
     Attack("render: a template leaves its sandbox", "pod", "exit [12].*", template_breaks_out),
-    Attack("notify: the cloud's metadata", "pod", "exit 2 SAFE_NOTIFY", notify_elsewhere),
+    Attack("notify: another address", "pod", "exit 2 SAFE_NOTIFY", notify_elsewhere),
     Attack("notify: a name to be rebound", "pod", "exit 2 SAFE_NOTIFY", notify_by_name),
     Attack("notify: host behind an @", "pod", "exit 2 SAFE_NOTIFY", notify_with_credentials),
     Attack("server: certificate of another CA", "pod", "exit [13].*", wrong_server),
