@@ -164,7 +164,7 @@ def test_a_store_beside_a_second_one_from_a_parent_chart(network: Network, tmp_p
     network.allows_only(
         connections(f"{OPEN} host", OPEN)
         | connections(f"{OPEN} host", "member peer second", "tcp/8400")
-        | connections(f"{OPEN} host", "control", "tcp/10250 tcp/9443")
+        | connections(f"{OPEN} host", "control", "tcp/10250")
         | connections("member peer", "member peer", "tcp/8300")
         | connections("control", "member peer", "tcp/8500")
         | connections("admin", "member peer second", "tcp/8500")

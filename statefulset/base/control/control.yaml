@@ -224,8 +224,7 @@ spec:
       app.kubernetes.io/name: raftsafe
       app.kubernetes.io/component: control
 ---
-# In many clusters the API server connects from outside the pod network, so the webhook's port is open to all. Release
-# 0.1.0 uses 9443, and its pods keep serving during a rolling update.
+# In many clusters the API server connects from outside the pod network, so the webhook's port is open to all.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -244,8 +243,6 @@ spec:
   ingress:
     - ports:
         - port: 10250
-          protocol: TCP
-        - port: 9443
           protocol: TCP
   egress:
     - to:

@@ -117,8 +117,7 @@ rules:
     resources: [safeclusters]
     verbs: [get]
   # The number of members, but not keys, the KMS, quotas or recovery, for which nodes ask by other names. The empty name
-  # is for the priority of its requests, and for nodes before 0.7.0, which ask by no name and may need a resize to finish
-  # their upgrade.
+  # is for the priority of its requests.
   - apiGroups: [raftsafe.io]
     resources: [safeclusters]
     resourceNames: [members, ""]

@@ -5,7 +5,7 @@
 # It is called up to twice. The API server keeps a connection for 90 s and never retries a call, so a call may go to a
 # replica on a failed Kubernetes node, even one that is already NotReady. The first entry uses these connections and may
 # fail. The second handles the pods that the first did not inject, always on a new connection, and has the final say.
-# Change them together. Replicas of 0.2.0 serve only the path of the second.
+# Change them together.
 # https://kubernetes.io/docs/reference/access-authn-authz/extensible-admission-controllers/
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
@@ -94,7 +94,6 @@ webhooks:
   # An update or a scale-down stops a running member only if safe-control has just confirmed that the others are a
   # caught-up majority. The StatefulSet controller itself waits only for the pods that it has already updated, and ignores
   # the disruption budget (kubernetes#96218). No other client is matched, so `kubectl delete` and uninstalling always work.
-  # Replicas of 0.4.0 do not serve this path, because they allow what they cannot check.
   - name: updates.raftsafe.io
     admissionReviewVersions: [v1]
     clientConfig:
@@ -161,7 +160,7 @@ webhooks:
         expression: has(request.name) && request.name in ['safe-0', 'safe-1', 'safe-2', 'safe-3', 'safe-4']
 ---
 # Returns the warnings that a workload's pods would get, so that `kubectl apply` prints them. It receives only workloads
-# with annotations or the label of raftsafe, never denies one, and is skipped if it fails, as with replicas of 0.3.0.
+# with annotations or the label of raftsafe, never denies one, and is skipped if it fails.
 # safe-control sets caBundle, and restores this object if it is deleted or modified.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration

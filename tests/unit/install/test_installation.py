@@ -59,7 +59,7 @@ def test_the_webhook_is_where_private_clusters_reach_it_and_the_former_release_t
     (container,) = OBJECTS["Deployment", installation.CONTROL]["spec"]["template"]["spec"]["containers"]
     env = {each["name"]: each.get("value") for each in container["env"]}
     assert [each["containerPort"] for each in container["ports"]] == [10250] == [int(env["SAFE_WEBHOOK_PORT"])]
-    assert _open("safe-control", "ingress") == {(10250, "TCP"), (installation.WEBHOOK_PORT, "TCP")}
+    assert _open("safe-control", "ingress") == {(10250, "TCP")}
     assert OBJECTS["Service", installation.CONTROL]["spec"]["ports"][0]["targetPort"] == container["ports"][0]["name"]
 
 
