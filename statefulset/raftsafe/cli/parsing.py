@@ -71,7 +71,7 @@ def _describe_unknown_option(ctx: click.Context, args: list[str], error: click.N
         return f"{problem}; put it after the command"
     if option == "--wait" and ctx.command.name in habits.DELIVERING_COMMANDS:
         return f"{problem}; run `safe rollout status NAME --wait` afterward"
-    similar = " or ".join(error.possibilities or _matching_long_options(ctx.command, option))
+    similar = " or ".join(_matching_long_options(ctx.command, option) or error.possibilities or ())
     if similar:
         return f"{problem} (did you mean {similar}?){reminder}"
     return f"{problem}{reminder}"
@@ -108,10 +108,12 @@ def _misplaced_global_option(ctx: click.Context, word: str) -> str:
     return name if name in global_options.OPTIONS.values() else ""
 
 
-def _matching_long_options(command: click.Command, short: str) -> list[str]:
-    """Return the long options that start with the letter of an unknown short one, such as --namespace for -n."""
+def _matching_long_options(command: click.Command, unknown: str) -> list[str]:
+    """Return the long options that an unknown one abbreviates, such as --namespace for -n or --audit-key for --key."""
     names = [name for param in command.params if isinstance(param, click.Option) for name in param.opts]
-    return [name for name in names if len(short) == 2 and name.startswith(f"-{short}")]
+    if len(unknown) == 2:
+        return [name for name in names if name.startswith(f"-{unknown}")]
+    return [name for name in names if name.endswith(unknown[1:])]
 
 
 def _describe_valid_values(param: click.Parameter | None) -> str:

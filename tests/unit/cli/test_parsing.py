@@ -49,6 +49,7 @@ def test_usage_error_suggests_what_was_meant(capfd: pytest.CaptureFixture[str]) 
         (["chaos", "local", "--nodes", "4"], "expected one of 3, 5"),
         (["audit", "verify"], "Missing argument"),
         (["install", "-n", "demo"], "did you mean --namespace?"),
+        (["backup", "verify", "one.backup", "--key", "a.key"], "did you mean --recovery-key?"),
         (["list", "demo"], "for one namespace, use -n NAMESPACE"),
         (["status", "demo"], "usage: safe status [OPTIONS]"),
         (["history", "a/b", "3"], "usage: safe history [OPTIONS] NAMESPACE/NAME"),
