@@ -114,7 +114,7 @@ def test_a_demo_runs_beside_another_and_its_applications_end_with_it(dev: Start,
     try:
         children = running.ready().children()
         starts = {pid: born(pid) for pid in children | other.ready().children()}
-        applications = [pid for pid, line in children.items() if "_sample_app" in line]
+        applications = [pid for pid, line in children.items() if "sample_app" in line]
         assert (len(applications), len(starts)) == (3, 9 + 7)
         os.kill(applications[0], signal.SIGKILL)
         log = running.folders / "logs" / "web.log"

@@ -138,10 +138,7 @@ def test_a_node_that_starts_two_days_behind_serves_with_the_time_of_the_others(
     client.change("PUT", "/v1/secrets/demo/dated", body={"fields": {"value": "eA=="}})
     assert abs(client.read("/v1/secrets/demo/dated").data["created_ms"] - began_ms) < 60_000
     assert re.search(r"is 17280\d s behind|is 17279\d s behind", client.read("/v1/status").data["clock"]["trouble"])
-    assert (
-        "ERROR raftsafe.node.base.clock the clock of this node's host"
-        in (cluster.folders.logs / "safe-2.log").read_text()
-    )
+    assert "ERROR node.clock the clock of this node's host" in (cluster.folders.logs / "safe-2.log").read_text()
     assert trouble().startswith("clocks: the clock of safe-2")
     cluster.set_clock("safe-2", 0)
     assert poll(lambda: not trouble(), seconds=60), trouble()

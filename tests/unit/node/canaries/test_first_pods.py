@@ -230,11 +230,11 @@ def test_restarts_that_an_older_leader_began_end_after_the_rise(
     level: int, stage: str, fails_after: int | None, outcome: str
 ) -> None:
     shop = Shop(level)
-    web, other = Workload(shop, "a", account="a"), Workload(shop, "b", account="b")
+    web, other = Workload(shop, "a"), Workload(shop, "b")
     web.fails_after = fails_after
     shop.begin()
-    record = shop.record
-    shop.do(c.Admit, name=record.name, index=record.index, wave=1, account="shop/a", restart_stage=stage)
+    # This is the step that a leader commits at such a level.
+    shop.do(c.Admit, name=NAME, index=shop.record.index, wave=1, account="shop/default", restart_stage=stage)
     shop.until(lambda: web.with_value)
     shop.do(c.RaiseLevel, level=LOWEST_WRITABLE, release=RELEASES[LOWEST_WRITABLE])
     assert shop.finish().startswith(outcome) and len(other.with_value) == (3 if outcome == "passed" else 0)

@@ -39,13 +39,13 @@ def test_swapping_needs_a_device_and_a_cgroup_that_allows_it(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("areas", ["", AREA])
-@pytest.mark.parametrize(("package", "function"), [("node", "harden"), ("statefulset", "protect_memory")])
+@pytest.mark.parametrize(("package", "function"), [("node", "harden"), ("control", "protect_memory")])
 def test_store_reports_unlocked_memory_only_with_swap(tmp_path, package, function, areas):
     (tmp_path / "swaps").write_text(HEADER + areas)
     code = (
         "import resource; resource.setrlimit(resource.RLIMIT_MEMLOCK, (0, 0));"
         "from raftsafe.sidecar.settings import swap; swap.SWAPS = 'swaps'; swap.CGROUP = '.';"
-        f"from {package}.__main__ import {function}; print(*{function}(), end='')"
+        f"from raftsafe.{package}.__main__ import {function}; print(*{function}(), end='')"
     )
     output = subprocess.check_output([sys.executable, "-c", code], cwd=tmp_path, text=True)
     if areas:
