@@ -3,6 +3,7 @@
 import argparse
 import asyncio
 import concurrent.futures
+import multiprocessing
 import sys
 import time
 
@@ -23,7 +24,8 @@ def main() -> int:
     if not states or options.depth < 1:
         parser.error(f"the depth must be at least 1, and the states are: {'; '.join(STATES)}")
     began, findings = time.monotonic(), Findings()
-    with concurrent.futures.ProcessPoolExecutor() as pool:
+    # A worker that is not forked cannot import `run` from a package's __main__.
+    with concurrent.futures.ProcessPoolExecutor(mp_context=multiprocessing.get_context("fork")) as pool:
         for found in pool.map(run, states, [options.depth] * len(states)):
             findings.add(found)
     for kind, count in findings.counts.most_common():
