@@ -15,7 +15,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 from raftsafe.model.attributes import Attributes
 from raftsafe.model.basic import Mark, limits_of
 from raftsafe.model.errors import SUBCODES
-from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
+lazy from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 
 # The reason for an undo is stored only as text. Stored reasons may have "has not said".
 BLAMED_POD_PATTERN: Final = r"([a-z0-9-]+)/\S*?(?:[:,] | \(| has not (?:said|reported))"

@@ -4,8 +4,8 @@ from typing import Annotated, Final
 
 from raftsafe.model.api.answers import HIDDEN, Answer, doc, one_of
 from raftsafe.model.api.evidence import NoFirstPod, NotHeld
-from raftsafe.model.field_changes import Reading
 from raftsafe.model.kube.cut_off import CAUSES
+lazy from raftsafe.model.field_changes import Reading
 
 HIDDEN_NOT_REPLACED: Final = "it is paused, or its update strategy keeps its pods"
 """Replaces `not_replaced`, which can name the workload."""

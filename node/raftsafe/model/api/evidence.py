@@ -8,7 +8,7 @@ unnoticed in a pod.
 import enum
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from raftsafe.model.kube.workload import JOB_KINDS, RESTARTABLE_KINDS
+lazy from raftsafe.model.kube.workload import JOB_KINDS, RESTARTABLE_KINDS
 
 if TYPE_CHECKING:
     from raftsafe.model.api.answers import Standing
