@@ -23,11 +23,11 @@ def test_the_group_imports_no_command():
     assert not {"httpx", "rich", "aiohttp", "raftsafe.cli.commands.put", "raftsafe.cli.commands.dev"} & modules
 
 
-def test_put_and_list_import_neither_dev_nor_httpx_before_they_run():
+def test_put_and_list_import_no_server_library_before_they_run():
     modules = imported_by(
         "from raftsafe.cli.run import run\nassert run(['put', '--help']) == 0\nassert run(['list', '--help']) == 0"
     )
-    assert not {"httpx", "rich", "raftsafe.cli.commands.dev"} & modules
+    assert not {"aiohttp", "cryptography", "httpx", "rich", "raftsafe.cli.commands.dev"} & modules
 
 
 def test_get_through_a_kubeconfig_imports_nothing_that_only_other_commands_or_mistakes_need():

@@ -3,7 +3,6 @@
 import json
 import subprocess
 import sys
-import time
 from importlib.metadata import version
 
 import pytest
@@ -86,22 +85,6 @@ def test_invalid_namespace_is_refused_before_any_request(safe, server):
 def test_the_namespace_of_the_store_is_not_that_of_a_secret(safe):
     result = safe("--store-namespace", "demo", "list", SAFE_SERVER="", SAFE_TOKEN_FILE="", SAFE_CA_FILE="")
     assert result.code == 2 and "no kubeconfig" in result.error and "`list --namespace" in result.error
-
-
-@pytest.mark.slow
-def test_list_without_a_store_is_quick_compared_to_importing_everything(safe):
-    """`safe list` must not import the server side: a ratio to Python's own start, not a time."""
-
-    def best(*args: str) -> float:
-        times = []
-        for _ in range(3):
-            begin = time.perf_counter()
-            subprocess.run([sys.executable, *args], env=safe.env, capture_output=True, check=False)
-            times.append(time.perf_counter() - begin)
-        return min(times)
-
-    everything = best("-c", "import raftsafe.client.http, aiohttp.web, cryptography.x509, rich.console")
-    assert best("-m", "raftsafe.cli", "list", "--help") < everything
 
 
 @pytest.mark.parametrize(
