@@ -7,18 +7,16 @@ an older node means by omitting it, or UNSET if the client must know that it was
 enforced.
 """
 
-import re
 from typing import Annotated, Final, get_args
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
 from raftsafe.model.attributes import Attributes
 from raftsafe.model.basic import Mark, limits_of
+from raftsafe.model.canaries import Cause, Evidence, Gap, Step, Waiver, Way
 from raftsafe.model.errors import SUBCODES
 lazy from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 
-# The reason for an undo is stored only as text. Stored reasons may have "has not said".
-BLAMED_POD_PATTERN: Final = r"([a-z0-9-]+)/\S*?(?:[:,] | \(| has not (?:said|reported))"
 UNDONE_BY: Final = "undone by "
 
 # The start of a `Standing.detail` that holds the error of the pod's latest notification.
@@ -26,11 +24,6 @@ NOTIFY_DETAIL: Final = "notify: "
 
 HIDDEN: Final = "(other)"
 """Replaces the namespace of a pod that the caller may not see. It is not a valid namespace name."""
-
-
-def blamed_namespace(cause: str) -> str:
-    """Return the namespace of the pod that an undo's reason names, or "". The reason is stored only as text."""
-    return match[1] if (match := re.match(BLAMED_POD_PATTERN, cause)) else ""
 
 
 def doc(description: str) -> Meta:
@@ -57,13 +50,72 @@ Untried = Annotated[
 NoCanary = Annotated[bool, doc("Only if it is `untried` because it was written with `no_canary`.")]
 
 
-class FirstPod(Answer, frozen=True, kw_only=True):
-    """A workload in which one pod is trying a version, or is about to, while the others keep the previous one."""
+GAPS: Final = {
+    Gap.JOB: "is not waited for, because its pods run to completion",
+    Gap.NO_RESTART: "reads it only at startup, and lacks `raftsafe.io/notify: restart`",
+    Gap.NO_SIDECAR: "has only an init container",
+    Gap.UNNAMED: "does not name the secret, and was not waited for",
+    Gap.FILE_ONLY: "only gets the file, and nothing shows that it reads the file again",
+    Gap.NO_WORKLOAD: "is of a kind that safe-control does not restart",
+    Gap.RESTARTS_OFF: "cannot be restarted, because safe-control lacks the permission",
+    Gap.PAUSED: "is paused, or its update strategy keeps its pods",
+    Gap.UNREADY_POD: "replaces no pod while one is not Ready",
+    Gap.CUT_OFF: "has no pod that is connected to the store",
+    Gap.NO_POD: "has not started a new pod",
+    Gap.GONE: "was scaled to zero or deleted",
+    Gap.TOO_MANY: "is one of more workloads than a canary tries",
+    Gap.UNHEALTHY: "was already unhealthy",
+    Gap.STALLED: "has not brought the version to all its pods",
+    Gap.SLOW_PROBES: "has probes that can act later than the canary waits",
+    Gap.UNCHECKED: "was not checked",
+    Gap.UNREAD: "is not known to be read by any pod",
+}
+"""The words for each reason why a workload has not tried a version."""
 
-    workload: Annotated[str, doc("namespace/Kind/name")]
-    evict: Annotated[str, doc("The name of the pod that must be evicted now to make room; empty for none.")] = ""
-    evict_uid: str = ""
-    restart: Annotated[str, doc("The name of a pod that a restart of its workload must replace.")] | UnsetType = UNSET
+
+class CanaryWorkload(Answer, frozen=True, kw_only=True):
+    """A workload that has not tried a version, or not fully."""
+
+    workload: Annotated[str, doc("namespace/Kind/name; for the reason unread, namespace/field/NAME.")]
+    reason: Annotated[str, one_of(*Gap)]
+
+    @property
+    def namespace(self) -> str:
+        return self.workload.partition("/")[0]
+
+    @property
+    def description(self) -> str:
+        kind, _, name = self.workload.partition("/")[2].rpartition("/")
+        words = GAPS[Gap(self.reason)] if self.reason in Gap else self.reason
+        return f"{kind or 'workload'} {self.namespace}/{name} {words}"
+
+
+SkippedWorkloads = Annotated[
+    tuple[CanaryWorkload, ...], doc("The first 64 workloads that the canary of this version has not fully tested.")
+]
+CanaryWorkloadName = Annotated[
+    str, doc("namespace/Kind/name. Pods without an owner are grouped as namespace/ServiceAccount/name.")
+]
+
+
+class FirstPod(Answer, frozen=True, kw_only=True):
+    """One entry of a canary's plan: a workload that gets what the version changes, and its pod that goes first."""
+
+    workload: CanaryWorkloadName
+    way: Annotated[str, one_of(*Way)] = Way.RESTART
+    turn: Annotated[int, doc("A workload goes after those with a lower number.")] = 0
+    step: Annotated[str, one_of(*Step)] = Step.WANTED
+    evidence: Annotated[str, one_of(*Evidence, description="What would show a wrong value.")] = Evidence.NONE
+    pod: Annotated[str, doc("namespace/name; empty while there is none.")] = ""
+    uid: Annotated[str, doc("The UID of that pod.")] = ""
+    watched_until_ms: Annotated[Time, doc("In the step watched: when the pod has passed.")] | UnsetType = UNSET
+    obstacle: Annotated[str, one_of("", *Gap, description="Why it has no first pod.")] = ""
+    blocking_pod: Annotated[str, doc("For the obstacle unready_pod, the name of that pod.")] = ""
+    is_required: Annotated[bool, doc("The version is not released until this workload has tried it.")] = False
+    is_failing: Annotated[bool, doc("Its pods with the previous version are unready, or fail their check.")] = False
+    restart_generation: Annotated[
+        int, doc("safe-control restarts the workload if its metadata.generation is this one; 0 for no restart.")
+    ] = 0
 
     @property
     def namespace(self) -> str:
@@ -75,28 +127,23 @@ class Canary(Answer, frozen=True, kw_only=True):
 
     version: int
     before: int
-    wave: Annotated[int, doc("One pod, then a quarter, then all.")]
+    wave: Annotated[int, doc("1: only first pods get the version. 2: all pods get it, and it can still be undone.")]
     waves: int
     pod: Annotated[str, doc("namespace/name of the first pod; empty until one has it.")]
-    since_ms: Annotated[Time, doc("When this wave started.")]
+    since_ms: Annotated[Time, doc("When it last advanced, or was undone.")]
     state: Annotated[
         str, one_of("running", "undone", description="undone: all pods were rolled back; shown until the next write.")
     ]
-    why: Annotated[str, doc("Why it was undone.")]
+    why: Annotated[str, doc("Why it was undone, in words.")]
     absent: Annotated[bool, doc("The secret was deleted before the canary, so the other pods get nothing.")] = False
-    restarting: Annotated[
-        str, doc("namespace/serviceaccount whose pods must be restarted now to try the version; empty for none.")
-    ] = ""
-    restart_stage: Annotated[
-        str,
-        one_of("", "first", "all", description="first: one workload of `restarting` restarts. all: every workload."),
-    ] = ""
     not_before_ms: Annotated[Time, doc("No pod joins it before this time.")] | UnsetType = UNSET
-    first_pods: Annotated[tuple[FirstPod, ...], doc("The workloads in which one pod goes first at the moment.")] = ()
-    last: Annotated[
-        tuple[str, ...],
-        doc("namespace/Kind/name of the workloads that stop their only pod, and so wait for the others."),
-    ] = ()
+    is_planned: Annotated[bool, doc("The leader has stored its plan, which is `first_pods`.")] = False
+    first_pods: Annotated[tuple[FirstPod, ...], doc("The plan, in the order of the turns.")] = ()
+    is_blocked: Annotated[
+        bool,
+        doc("It waits for a user: a required workload has an obstacle, or no workload can prove the version."),
+    ] = False
+    behind: Annotated[str, doc(f"The secret whose canary comes first in one of its workloads, or {HIDDEN}.")] = ""
     pause: (
         Annotated[str, one_of("paused", "resumed", description="paused: it stops at one pod of each workload.")]
         | UnsetType
@@ -109,64 +156,50 @@ class Canary(Answer, frozen=True, kw_only=True):
         return self.pause == "paused"
 
     @property
-    def is_replacing_pods(self) -> bool:
-        """Whether it has reached the pods that read the secret only at startup."""
-        return bool(self.restarting or self.first_pods)
-
-    @property
-    def blamed(self) -> str:
-        """Return the namespace of the pod that `why` names, or "" if it names none."""
-        return blamed_namespace(self.why)
+    def is_released(self) -> bool:
+        """Whether all pods get the version."""
+        return self.wave == self.waves
 
 
 LastCanary = Annotated[Canary | None, doc("null: there is no canary, or the last one succeeded.")]
 
 
-WORKLOAD_STATES: Final = {
-    "not_restarted": "has not been restarted",
-    "not_evicted": "has not made room for a first pod yet",
-    "other_canary": "is in another secret's canary, which must end first",
-    "last": "stops its only pod, and so goes last",
-    "gone": "was scaled to zero or deleted",
-    "updating": "has yet to create its new pods",
-    "starting": "has a new pod that is not healthy yet",
-    "observed": "is being observed",
-    "pending": "has a pod that has yet to start or stop",
-    "stalled": "has not replaced its pods",
-    "paused": "was paused, or its update strategy keeps its pods",
-    "unhealthy": "was already unhealthy",
-    "check_fails": "already fails its check, and so gets the value last",
-    "unread": "is not known to be read by any pod",
-    "cut_off": "has a running pod that is not connected",
-    "slow_probes": "has probes that can act later than the canary waits",
-    "unnamed": "does not name the secret, and was not waited for",
-    "unchecked": "was not checked",
-}
-"""Why a canary waits for a workload, or has skipped it."""
+class Proof(Answer, frozen=True, kw_only=True):
+    """A first pod that has stayed healthy with a version."""
 
-
-class CanaryWorkload(Answer, frozen=True, kw_only=True):
-    """A workload that a canary waits for, or has skipped."""
-
-    workload: Annotated[str, doc("namespace/Kind/name; for the reason unread, namespace/field/NAME.")]
-    reason: Annotated[str, one_of(*WORKLOAD_STATES)]
-    seconds: Annotated[int, doc("How much longer it is observed; 0 if it is not.")] = 0
-    blocking_pods: Annotated[tuple[str, ...], doc("The unready pods that keep a StatefulSet from replacing any.")] = ()
-    other_secret: Annotated[str, doc("For the reason other_canary, that secret; empty if you may not see it.")] = ""
+    workload: CanaryWorkloadName
+    pod: Annotated[str, doc("namespace/name; empty if the verdict was stored below storage level 17.")]
+    evidence: Annotated[str, one_of(*Evidence)]
 
     @property
     def namespace(self) -> str:
         return self.workload.partition("/")[0]
 
+
+class CanaryVerdict(Answer, frozen=True, kw_only=True):
+    """How the canary of a version has ended. Only the fields of its outcome are filled in."""
+
+    version: int
+    outcome: Annotated[str, one_of("passed", "undone", "untried")]
+    proofs: Annotated[tuple[Proof, ...], doc("passed: at least one, the strongest first.")] = ()
+    gaps: Annotated[tuple[CanaryWorkload, ...], doc("passed, untried: what was not tested.")] = ()
+    cause: Annotated[str, one_of("", *Cause, description="undone: why.")] = ""
+    pod: Annotated[str, doc("undone: namespace/name of the pod that has failed, if one has.")] = ""
+    was_held: Annotated[bool, doc("undone: that pod was held, and never became Ready.")] = False
+    detail: Annotated[
+        str, doc("undone: the answer of the check, the container's exit, the other secret, or a user's reason.")
+    ] = ""
+    waiver: Annotated[str, one_of("", *Waiver, description="untried: why all pods get it.")] = ""
+    by: Annotated[str, doc("The Kubernetes user who has undone or promoted it, if one has.")] = ""
+
     @property
-    def description(self) -> str:
-        kind, _, name = self.workload.partition("/")[2].rpartition("/")
-        text = f"{kind or 'workload'} {self.namespace}/{name} {WORKLOAD_STATES.get(self.reason, self.reason)}"
-        return f"{text} ({self.other_secret})" if self.other_secret else text
+    def namespace(self) -> str:
+        """The namespace of the pod that has failed, or ""."""
+        return self.pod.partition("/")[0]
 
 
-SkippedWorkloads = Annotated[
-    tuple[CanaryWorkload, ...], doc("The first 64 workloads that the canary of this version has skipped.")
+LastVerdict = Annotated[
+    CanaryVerdict, doc("Of the current version, or of the undone one that it replaces. Absent if it had no canary.")
 ]
 
 HOLDUPS: Final = {
@@ -305,6 +338,7 @@ class Version(Answer, frozen=True, kw_only=True):
     restores: Annotated[int, doc("The version that this rollback has copied, if it is kept.")] | UnsetType = UNSET
     author: Annotated[Author, doc("Absent if it was written below storage level 15.")] | UnsetType = UNSET
     changes: Annotated[FieldChanges, doc("Absent if the version that it replaced is not kept.")] | UnsetType = UNSET
+    verdict: Annotated[CanaryVerdict, doc("Absent unless its canary has ended.")] | UnsetType = UNSET
     restored: (
         Annotated[bool, doc("A restore made its `changes`. `author` and `created_ms` are those in the backup.")]
         | UnsetType
@@ -371,6 +405,7 @@ class Secret(Attributes, frozen=True, kw_only=True, dict=True):
     canary: LastCanary = None
     untried: Untried = False
     skipped: SkippedWorkloads | UnsetType = UNSET
+    verdict: LastVerdict | UnsetType = UNSET
     rotation: Annotated[Rotation, doc("Only if it has generated fields.")] | UnsetType = UNSET
     applying: Annotated[Applying, doc("Only while it waits for its applier.")] | UnsetType = UNSET
     delivered: Annotated[Delivered, doc("Only with delivered=true.")] | UnsetType = UNSET
@@ -552,11 +587,7 @@ class Pause(Answer, frozen=True, kw_only=True):
 
     pods: Annotated[tuple[str, ...], doc("namespace/name of the pods that are Ready with the version.")]
     complete: Annotated[bool, doc("No other pod is starting with the version, or is about to get it.")]
-    suspects: Annotated[
-        dict[str, str], doc("Pod -> what else may make it fail, in words; empty if nothing is known.")
-    ] = {}
-    workloads: Annotated[tuple[PausedWorkload, ...], doc("Absent before 0.10.0.")] | UnsetType = UNSET
-    age_ms: Annotated[int | None, doc("How long ago the API server was asked for the pods; null if unknown.")] = None
+    workloads: tuple[PausedWorkload, ...] = ()
 
 
 class Rollout(Answer, frozen=True, kw_only=True):
@@ -575,18 +606,14 @@ class Rollout(Answer, frozen=True, kw_only=True):
     canary: LastCanary = None
     untried: Untried = False
     skipped: SkippedWorkloads = ()
-    waiting: Annotated[tuple[CanaryWorkload, ...], doc("What the canary waits for. Only the leader reports it.")] = ()
+    verdict: LastVerdict | UnsetType = UNSET
     applying: Applying | UnsetType = UNSET
     pods: tuple[Standing, ...]
     init_pods: Annotated[
         tuple[Standing, ...], doc("Init-mode pods of the last day: the latest of each service account and version.")
     ] = ()
     lost: tuple[LostMember, ...] = ()
-    has_passed_a_stage: Annotated[bool, doc("A pod has tried the version of the running canary, and passed.")] = False
-    passed_version: Annotated[
-        int, doc("The last version whose canary has passed while this node was the leader; 0 if it knows none.")
-    ] = 0
-    pause: Annotated[Pause, doc("Only while the canary is paused. Only the leader reports it.")] | UnsetType = UNSET
+    pause: Annotated[Pause, doc("Only while the canary is paused and planned.")] | UnsetType = UNSET
     no_canary: NoCanary | UnsetType = UNSET
 
 

@@ -189,6 +189,8 @@ class VerifyRule(NamedTuple):
     """Seconds before the first check."""
     timeout: float = 5.0
     """Seconds allowed for one request."""
+    watch: float | None = None
+    """Seconds for which a canary watches its first pod, or None for the default. Only the store reads it."""
 
 
 def parse_verify(text: str, holds: bool = False) -> VerifyRule | None:

@@ -305,6 +305,9 @@ class Sync(Declared):
     """Whether the secrets named on this stream are the complete set, so that the client must remove all others."""
     trials: Annotated[Mapping[str, int] | None, codec.secret_versions(1), OPTIONAL] = None
     """The client's versions that have not passed their canary. None without `Hello.holds`."""
+    rechecks: Annotated[Flag, OMIT_EMPTY] = False
+    """A canary needs to know whether the previous value still works. Until the next Sync without this flag, the client
+    repeats its health check, even if the application is healthy."""
 
 
 @dataclass(frozen=True, slots=True)

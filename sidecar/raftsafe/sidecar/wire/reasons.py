@@ -117,6 +117,8 @@ NO_QUORUM: Final = _reason(
     "no_quorum", 503, "No quorum", "wait for a majority of the nodes; `safe status` shows each of them")
 UNAVAILABLE: Final = _reason(
     "unavailable", 503, "Temporarily unavailable", "try again in a moment, or use another node")
+CANARY_WAIT: Final = _reason(
+    "canary_wait", 503, "Waiting for a canary", "the pod starts once the first pod of its workload has passed")
 VOLUME_FULL: Final = _reason(
     "volume_full", 507, "The volumes are full", "purge secrets, or expand the nodes' volumes")
 SEALED: Final = _reason(
