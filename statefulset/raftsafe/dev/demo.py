@@ -36,8 +36,9 @@ CUT_KEY_BYTES: Final = 10
 NEW_KEY_FILE: Final = "new.key"
 APPLICATION_LOG: Final = "logs/web.log"
 """Both are relative to the cluster's directory in memory."""
-VERIFY_OPTIONS: Final = "within=3 delay=0"
-"""The health check needs no delay, because the application reads its key for each one."""
+VERIFY_OPTIONS: Final = "within=3 delay=0 watch=5"
+"""The health check needs no delay, because the application reads its key for each one. A wrong key fails that check, so
+a short watch is enough."""
 
 
 class DemoCluster(DevCluster):

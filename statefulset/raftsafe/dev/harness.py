@@ -408,7 +408,8 @@ class DevCluster:
         self.workloads[name] = workload
         env = programs.sidecar_env(self.ports, self.folders.ca_file, token_file, workload.mount, name)
         env |= settings or {}
-        self.issuer.api.pods[name] = reviews.pod(namespace, account, name, machine, env)
+        uid = self.issuer.pod_uid(namespace, account, name)
+        self.issuer.api.pods[name] = reviews.pod(namespace, account, name, machine, env, uid)
         argv = (*programs.command("safe-sidecar"), "run")
         self.supervisor.start(self._program(workload.process, argv, env, self.folders.logs))
         return workload

@@ -236,12 +236,14 @@ class ReviewApi:
         return {"allowed": False}
 
 
-def pod(namespace: str, serviceaccount: str, name: str, machine: str, env: Mapping[str, str]) -> dict[str, Any]:
-    """Build a pod whose sidecar has these settings, as an API server lists it."""
+def pod(
+    namespace: str, serviceaccount: str, name: str, machine: str, env: Mapping[str, str], uid: str = ""
+) -> dict[str, Any]:
+    """Build a pod whose sidecar has these settings, as an API server lists it. `uid` is the one in its tokens."""
     created = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     sidecar = {"restartPolicy": "Always", "env": [{"name": key, "value": value} for key, value in env.items()]}
     return {
-        "metadata": {"namespace": namespace, "name": name, "creationTimestamp": created},
+        "metadata": {"namespace": namespace, "name": name, "uid": uid, "creationTimestamp": created},
         "spec": {"serviceAccountName": serviceaccount, "nodeName": machine or "dev", "initContainers": [sidecar]},
     }
 
