@@ -4,7 +4,7 @@
                  optionally followed by: debounce=0.5 spread=0 timeout=5 retries=N first=no
                  restart               for an application that reads its files once; only debounce may follow
     SAFE_VERIFY  http GET http://127.0.0.1:8080/healthz
-                 optionally followed by: within=30 delay=1 timeout=5 hold=no header=NAME:VALUE
+                 optionally followed by: within=30 delay=1 timeout=5 watch=SECONDS hold=no header=NAME:VALUE
 
 An invalid value is never repaired. It raises a ValueError of one line, which quotes only that value.
 
@@ -166,6 +166,7 @@ _VERIFY_RANGES_SECONDS: Final[Mapping[str, tuple[float, float]]] = {
     "within": (1.0, 3600.0),
     "delay": (0.0, 600.0),
     "timeout": (0.1, 60.0),
+    "watch": (0.0, 3600.0),
 }
 """The lowest and highest value of each SAFE_VERIFY option."""
 RECHECK_SECONDS: Final = 5.0
@@ -237,6 +238,6 @@ def _parse_verify_option(word: str) -> tuple[str, float]:
             raise ValueError("hold must be yes or no")
         return key, value == "yes"
     if key not in _VERIFY_RANGES_SECONDS:
-        known = "within=SECONDS, delay=SECONDS, timeout=SECONDS, header=NAME:VALUE or hold=yes"
+        known = "within=SECONDS, delay=SECONDS, timeout=SECONDS, watch=SECONDS, header=NAME:VALUE or hold=yes"
         raise ValueError(f"{word[:40]!r} is not {known}")
     return key, seconds(key, value, *_VERIFY_RANGES_SECONDS[key])

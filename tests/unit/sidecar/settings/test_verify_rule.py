@@ -2,6 +2,7 @@
 
 import pytest
 
+from raftsafe.model.kube import short_verify
 from raftsafe.sidecar.settings import notify_rule
 from raftsafe.sidecar.settings.notify_rule import VerifyRule
 
@@ -28,3 +29,17 @@ def test_invalid_verify_rule_is_refused(text):
     with pytest.raises(ValueError, match=r".") as caught:
         notify_rule.parse_verify(text)
     assert "\n" not in str(caught.value)
+
+
+@pytest.mark.parametrize(("option", "seconds"), [("", None), ("watch=0", 0), ("watch=2m", 120), ("watch=3600", 3600)])
+def test_both_forms_take_the_watch(option, seconds):
+    assert notify_rule.parse_verify(f"http GET {URL} {option}").watch == seconds
+    assert notify_rule.parse_verify(short_verify.parse(f":web/healthz {option}").long_form(8080)).watch == seconds
+
+
+@pytest.mark.parametrize("option", ["watch", "watch=", "watch=-1", "watch=3601", "watch=2h", "watch=no", "watch=nan"])
+def test_invalid_watch_names_its_range(option):
+    with pytest.raises(ValueError, match="watch must be 0 to 3600 seconds"):
+        notify_rule.parse_verify(f"http GET {URL} {option}")
+    with pytest.raises(ValueError, match="watch must be"):
+        short_verify.parse(f":8080/ {option}")
