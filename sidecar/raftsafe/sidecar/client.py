@@ -235,6 +235,7 @@ class Client:
                 return
             self._perform(action)
         self._writer.allow_health_checks(self._session.has_current_files)
+        self._writer.set_rechecks(self._session.rechecks)
         self._write_status()
 
     def _perform(self, action: Action) -> None:

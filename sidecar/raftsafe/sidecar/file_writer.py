@@ -138,6 +138,11 @@ class FileWriter:
         if self._notifier is not None:
             self._notifier.allow_health_checks(is_allowed)
 
+    def set_rechecks(self, is_asked: bool) -> None:
+        """Begin or end the repeated health checks that a canary asks for."""
+        if self._notifier is not None:
+            self._notifier.set_rechecks(is_asked)
+
     def report(self) -> m.Report | None:
         """Return the application's notification and health state, or None without a notify or verify rule."""
         return None if self._notifier is None else self._with_hold(self._notifier.follow_up.report())

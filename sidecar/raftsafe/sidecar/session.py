@@ -93,7 +93,7 @@ class Session:
         self._dial_at: float | None = None
         """When to dial again, or None if no dial is scheduled."""
         self._deadline: float | None = None
-        """When a run in init mode gives up. None in other modes."""
+        """When a run in init mode gives up. None in other modes, and while the pod waits for a canary."""
         self._node = ""
         """The name of the node that last sent WELCOME."""
         self._token = ""
@@ -106,6 +106,8 @@ class Session:
         self._refusal = ""
         """The code that explains why the last node delivered nothing, or ""."""
         self._failures = FailureLog()
+        self.rechecks = False
+        """Whether the last SYNC of the current stream has asked for repeated health checks."""
 
     # -- state ------------------------------------------------------------------------------------------------
 
@@ -143,8 +145,7 @@ class Session:
     def start(self, now: float, jitter: float) -> list[Action]:
         """Dial the first node. Call this once, before any event. `jitter` spreads the sidecars over all nodes."""
         self._staleness.start(now)
-        if self._settings.mode == "init":
-            self._deadline = now + self._settings.deadline
+        self._start_deadline(now)
         return self._with_timer(now, [self._dial(now, jitter)])
 
     def set_capacity(self, room: VolumeCapacity) -> None:
@@ -319,6 +320,10 @@ class Session:
         self._phase_started_at = now
         self._dial_at = None
 
+    def _start_deadline(self, now: float) -> None:
+        if self._settings.mode == "init":
+            self._deadline = now + self._settings.deadline
+
     def _dial(self, now: float, jitter: float) -> Action:
         self._enter_phase(Phase.DIALING, now)
         return self._dials.dial(now, jitter)
@@ -341,6 +346,8 @@ class Session:
 
     def _reset_stream(self, now: float) -> None:
         """Forget all state that belongs to the stream, and become idle."""
+        self._end_canary_wait(now)
+        self.rechecks = False
         self._staleness.record_disconnection(now)
         self._search.reset()
         self._candidate = self._current_index = None
@@ -349,6 +356,8 @@ class Session:
 
     def _on_welcome(self, now: float, jitter: float, welcome: m.Welcome) -> list[Action]:
         """Go live with the node that sent WELCOME, unless it is behind what this sidecar has already seen."""
+        self._end_canary_wait(now)
+        self.rechecks = False
         self._inventory.record_welcome(welcome.store, welcome.heir)
         if welcome.index < self._inventory.index and not self._inventory.awaited_store:
             return self._reject_lagging_node(now, jitter, welcome.node, welcome.index)
@@ -390,6 +399,9 @@ class Session:
 
     def _on_refused(self, now: float, jitter: float, refused: m.Refused) -> list[Action]:
         """Back off after a refusal. In init mode, exit once the refusal is final."""
+        if refused.code == reasons.CANARY_WAIT:
+            return self._wait_for_canary(now, jitter, refused)
+        self._end_canary_wait(now)
         self._refusal = refused.code
         self._dials.avoid(now)
         pause, final = self._dials.record_refusal(refused.retry_ms / 1000, jitter)
@@ -399,6 +411,25 @@ class Session:
         if final and self._settings.mode == "init":
             actions.append(Exit(1, reason))
         return actions
+
+    def _wait_for_canary(self, now: float, jitter: float, refused: m.Refused) -> list[Action]:
+        """Ask again soon, and without a deadline. The canary may need any time, and nothing has failed."""
+        was_waiting = self._refusal == reasons.CANARY_WAIT
+        self._reset_stream(now)
+        self._staleness.start(now)
+        self._refusal = reasons.CANARY_WAIT
+        self._deadline = None
+        self._dial_at = now + self._dials.record_wait(refused.retry_ms / 1000, jitter)
+        hint = f"; {refused.hint}" if refused.hint else ""
+        reason = f"waiting: {refused.message} ({refused.code}){hint}"
+        self._failures.last = reason
+        return [Close()] if was_waiting else [Close(), Log(reason)]
+
+    def _end_canary_wait(self, now: float) -> None:
+        """Stop waiting for a canary, because a dial has had another result. The time for an init run begins again."""
+        if self._refusal == reasons.CANARY_WAIT:
+            self._refusal = ""
+            self._start_deadline(now)
 
     def _maintain_stream(self, now: float, jitter: float) -> list[Action]:
         """Do what is due on a live stream: check the heartbeat, read the token again, and try a candidate."""
@@ -498,6 +529,7 @@ class Session:
         """Commit the staged changes and start writing them, unless the node is behind."""
         if sync.index < self._inventory.index and not self._inventory.awaited_store:
             return self._reject_lagging_node(now, jitter, self._node, sync.index)
+        self.rechecks = sync.rechecks
         actions = self._update_staleness(now, jitter, sync.stale)
         return [*actions, *map(Log, self._inventory.commit(sync)), *self._writes.on_committed(now)]
 

@@ -148,6 +148,10 @@ class FakeNode:
             peer.write(peer.wire.send(self.secrets[name]))
             peer.write(peer.wire.send(m.Sync(self.index, self.stale, False, self.trials)))
 
+    def ask_for_rechecks(self, is_asked: bool) -> None:
+        for peer in self.live():
+            peer.write(peer.wire.send(m.Sync(self.index, self.stale, False, self.trials, rechecks=is_asked)))
+
     def delete(self, name: str) -> None:
         self.index += 1
         del self.secrets[name]

@@ -16,13 +16,12 @@ from raftsafe.sidecar.files.generations import Generations
 from raftsafe.sidecar.hold.decide import Failures, Trial, trial_of
 from raftsafe.sidecar.log import first_few, log
 from raftsafe.sidecar.notify.check import check
-from raftsafe.sidecar.notify.run import Notifier
+from raftsafe.sidecar.notify.run import PORT_POLL_SECONDS, Notifier
 from raftsafe.sidecar.notify.schedule import RECHECK_SECONDS
 from raftsafe.sidecar.notify.send import probe
 from raftsafe.sidecar.settings.environment import Settings
 from raftsafe.sidecar.wire import messages as m
 
-_PORT_POLL_SECONDS: Final = 0.5
 _OUTDATED: Final = "the value that the pod started with was undone or replaced, so it waits for its restart"
 
 
@@ -123,7 +122,7 @@ class Hold:
         """Wait a while for the application to listen. Looking for its port costs far less than a check's process."""
         deadline = time.monotonic() + RECHECK_SECONDS
         while not check(self._rule).is_running and time.monotonic() < deadline:  # noqa: ASYNC110 - no event tells
-            await asyncio.sleep(_PORT_POLL_SECONDS)
+            await asyncio.sleep(PORT_POLL_SECONDS)
 
     def _record_failure(self, error: str) -> float:
         """Log and report a failed check if it is news. Return the seconds until the next check."""

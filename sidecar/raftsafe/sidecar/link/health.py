@@ -101,7 +101,7 @@ class Staleness:
         """Whether the node has no quorum or is lagging, so that it may lack newer versions."""
 
     def start(self, now: float) -> None:
-        """Start counting when the process starts, without a node."""
+        """Start counting without a node: when the process starts, or when a node has told the pod to wait."""
         self._lost_at = self._fresh_at = now
 
     def record_connection(self, now: float) -> None:

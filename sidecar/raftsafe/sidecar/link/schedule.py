@@ -25,6 +25,8 @@ MIN_REFUSALS: Final = 3
 """Minimum consecutive refusals before the store's answer counts, because one name may stand for several nodes."""
 REFUSED_PAUSE_SECONDS: Final = 30.0
 """Maximum pause once every node has refused without a retry time. An operator has to fix the cause."""
+MIN_WAIT_SECONDS: Final = 0.1
+"""Minimum pause before a pod that waits for a canary asks again, whatever time the node has named."""
 AVOID_SECONDS: Final = 10.0
 """How long an address that failed, hung or refused is tried after all others."""
 MAX_AVOIDED_ROUTES: Final = 64
@@ -144,6 +146,12 @@ class DialSchedule:
         self.refusals = 0
         self._suggested = ()
         self._is_small_store = heartbeat_seconds < SLOW_HEARTBEAT_SECONDS
+
+    def record_wait(self, retry_seconds: float, jitter: float) -> float:
+        """Return the seconds after which a pod that waits for a canary asks again. The node works, so nothing grows."""
+        self._failures = 0
+        self.refusals = 0
+        return max(retry_seconds, MIN_WAIT_SECONDS) * (1.0 + 0.2 * jitter)
 
     def record_refusal(self, retry_seconds: float, jitter: float) -> tuple[float, bool]:
         """Count a refusal. Return the minimum seconds to wait, and whether an init run should give up.

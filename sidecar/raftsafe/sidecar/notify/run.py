@@ -16,13 +16,15 @@ from raftsafe.sidecar.notify.schedule import FollowUp
 from raftsafe.sidecar.notify.send import Outcome, probe, send
 from raftsafe.sidecar.settings.notify_rule import NotifyRule, VerifyRule
 from raftsafe.sidecar.settings.route import LOOPBACK, Route
-from raftsafe.sidecar.wire.reasons import NotifyWords
+from raftsafe.sidecar.wire.reasons import NotifyWords, is_absence
 
 if TYPE_CHECKING:
     from raftsafe.sidecar.wire import messages as m
 
 REPORT_DELAY_SECONDS: Final = 0.25
 """Results within this time are reported together, which limits them to four receipts a second."""
+PORT_POLL_SECONDS: Final = 0.5
+"""Interval between looks for the port of `verify` while the application starts. They cost far less than a request."""
 WAITING_CHECK_SECONDS: Final = 1.0
 """The first interval between checks while the application is not running, or a signal would not reach it."""
 MAX_WAITING_CHECK_SECONDS: Final = 15.0
@@ -59,6 +61,7 @@ class Notifier:
     ) -> None:
         self.follow_up = FollowUp(notify, verify)
         self._notify = notify
+        self._verify = verify
         self._route = route
         self._chance = jitter
         """Returns a random number from 0 to 1."""
@@ -69,6 +72,8 @@ class Notifier:
         self._report_timer: asyncio.TimerHandle | None = None
         self._next_check: asyncio.TimerHandle | None = None
         """The timer for the next check of the application's process or port. None before the first write."""
+        self._port_timer: asyncio.TimerHandle | None = None
+        """The timer for the next look for the port of `verify`."""
         self._waited_seconds = 0.0
         """For how long the checks have found a problem, or no application."""
         self._attempt: asyncio.Task[Outcome] | None = None
@@ -79,6 +84,11 @@ class Notifier:
         """Hold back or resume the health checks. A check makes an applier put its files into effect for all pods."""
         if is_allowed != self._may_check_health:
             self._may_check_health = is_allowed
+            self._schedule_attempt()
+
+    def set_rechecks(self, is_asked: bool) -> None:
+        """Begin or end the repeated health checks that a canary asks for."""
+        if self.follow_up.set_rechecks(time.monotonic(), is_asked):
             self._schedule_attempt()
 
     def on_files_written(self, index: int, changed: bool, notify: bool) -> None:
@@ -98,7 +108,7 @@ class Notifier:
 
     def cancel(self) -> None:
         """Cancel all timers before the process exits. An attempt in progress is abandoned, and its process killed."""
-        for handle in (self._timer, self._report_timer, self._next_check, self._attempt):
+        for handle in (self._timer, self._report_timer, self._next_check, self._port_timer, self._attempt):
             if handle is not None:
                 handle.cancel()
 
@@ -164,9 +174,24 @@ class Notifier:
         if task.cancelled():
             return
         before = self.follow_up.health_error
-        self._finish_attempt(_outcome_of(task))
+        outcome = _outcome_of(task)
+        self._finish_attempt(outcome)
+        if is_absence(outcome.error) and self._port_timer is None:
+            self._watch_port(was_closed=False)
         if (health_error := self.follow_up.health_error) != before:
             log(f"the application is unhealthy: {health_error}" if health_error else "the application is healthy again")
+
+    def _watch_port(self, was_closed: bool) -> None:
+        """Check the application's health as soon as it listens, because a canary or a rotation waits for the result."""
+        assert self._verify is not None
+        self._port_timer = None
+        if not self.follow_up.awaits_health:
+            return
+        if not check(self._verify).is_running:
+            self._port_timer = asyncio.get_running_loop().call_later(PORT_POLL_SECONDS, self._watch_port, True)
+        elif was_closed:
+            self.follow_up.on_port_opened(time.monotonic())
+            self._schedule_attempt()
 
     def _finish_attempt(self, outcome: Outcome) -> None:
         """Record the result of an attempt, report it if necessary, and schedule the next attempt."""

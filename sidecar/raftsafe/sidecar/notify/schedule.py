@@ -104,7 +104,8 @@ class NotificationSchedule:
 
 # -- verifying -----------------------------------------------------------------------------------------------------
 # The application may need time to reload, so a failed health check counts only when that time is over. From then on it
-# is checked at a fixed interval, until it is healthy. A healthy application is checked again only if it asks for that.
+# is checked at a fixed interval, until it is healthy. A healthy application is checked again only if it asks for that,
+# or while a canary asks for *rechecks* to learn whether the previous value still works.
 FIRST_PAUSE_SECONDS: Final = 1.0
 MAX_PAUSE_SECONDS: Final = 10.0
 """The pause between health checks doubles up to this."""
@@ -122,31 +123,57 @@ class VerificationSchedule:
         """The seconds until the next check, if this one fails while the application may still be reloading."""
         self._is_check_current = False
         """Whether the check in progress began after the last change."""
-        self.due: float | None = None
-        """The time of the next health check, or None."""
+        self._due: float | None = None
+        """The time of the next health check that is no recheck, or None."""
+        self._recheck_at: float | None = None
+        """The time of the next recheck, or None if no canary asks for them."""
+        self.may_recheck = False
+        """Whether the application is left alone with the values that it has, so that a failure needs no grace."""
         self.awaits_result = False
         """Whether the last change has no result yet."""
         self.has_been_healthy = False
         """Whether the application has been healthy since this process started. If not, it may still be starting."""
 
+    @property
+    def due(self) -> float | None:
+        """The time of the next health check, or None."""
+        if self._recheck_at is None or not self.may_recheck:
+            return self._due
+        return self._recheck_at if self._due is None else min(self._due, self._recheck_at)
+
+    def set_rechecks(self, now: float, is_asked: bool) -> bool:
+        """Begin or end the rechecks. Return whether that is a change."""
+        if is_asked == (self._recheck_at is not None):
+            return False
+        self._recheck_at = now if is_asked else None
+        return True
+
     def start(self, now: float) -> None:
         """Schedule the first health check, after the application was notified of a change."""
         self.awaits_result = True
+        self.may_recheck = False
         self._is_check_current = False
-        self.due = now + self._rule.delay
+        self._due = now + self._rule.delay
         self._grace_ends_at = now + self._rule.within
         self._pause = FIRST_PAUSE_SECONDS
+
+    def on_port_opened(self, now: float) -> None:
+        """Begin the pauses again, because they have grown while the application was starting."""
+        if self.awaits_result and self._due is not None:
+            self._due = now
+            self._pause = FIRST_PAUSE_SECONDS
 
     def drop(self) -> None:
         """Cancel the verification, because the application must first be notified of a newer change."""
         self.awaits_result = False
+        self.may_recheck = False
         self._is_check_current = False
-        self.due = None
+        self._due = None
 
     def begin(self) -> None:
         """Record the start of a health check."""
         self._is_check_current = True
-        self.due = None
+        self._due = None
 
     def end(self, now: float, error: str, recheck_seconds: float = 0.0) -> bool:
         """Record the outcome of a check ("" for healthy), and return whether it counts as a result.
@@ -156,13 +183,16 @@ class VerificationSchedule:
         if not self._is_check_current:
             return False
         if error and self.awaits_result and now < self._grace_ends_at:
-            self.due = min(now + self._pause, self._grace_ends_at)
+            self._due = min(now + self._pause, self._grace_ends_at)
             self._pause = min(2 * self._pause, MAX_PAUSE_SECONDS)
             return False
         self.awaits_result = False
         self.has_been_healthy = self.has_been_healthy or not error
         pause = RECHECK_SECONDS if error else recheck_seconds
-        self.due = now + pause if pause else None
+        self._due = now + pause if pause else None
+        self.may_recheck = True
+        if self._recheck_at is not None:
+            self._recheck_at = now + RECHECK_SECONDS
         return True
 
 
@@ -243,6 +273,20 @@ class FollowUp:
         # new report would reset the time from which nodes measure how long it has lasted.
         is_failing = self._notification is not None and bool(self._notification.error)
         return self.confirmed_index != previous_index or (problem != previous_problem and not is_failing)
+
+    def set_rechecks(self, now: float, is_asked: bool) -> bool:
+        """Begin or end the rechecks that a canary asks for. Return whether that changes the schedule."""
+        return self._verification is not None and self._verification.set_rechecks(now, is_asked)
+
+    @property
+    def awaits_health(self) -> bool:
+        """Whether the health checks for the last change have begun, and have no result yet."""
+        return self._verification is not None and self._verification.awaits_result
+
+    def on_port_opened(self, now: float) -> None:
+        """Record that the application has begun to listen at the port of its health check."""
+        assert self._verification is not None
+        self._verification.on_port_opened(now)
 
     def should_notify(self, app_started: bool) -> bool:
         """Return whether a change causes a notification.
@@ -377,6 +421,8 @@ class FollowUp:
             self.health_error = "" if error == RESTART_DUE else error
             self._settled = True
             self._interim = None
+            if error == RESTART_DUE and self._verification is not None:
+                self._verification.may_recheck = True
         elif self.notification_due:
             pass  # a retry or a newer change follows
         elif self._verification is None:

@@ -117,8 +117,6 @@ NO_QUORUM: Final = _reason(
     "no_quorum", 503, "No quorum", "wait for a majority of the nodes; `safe status` shows each of them")
 UNAVAILABLE: Final = _reason(
     "unavailable", 503, "Temporarily unavailable", "try again in a moment, or use another node")
-CANARY_WAIT: Final = _reason(
-    "canary_wait", 503, "Waiting for a canary", "the pod starts once the first pod of its workload has passed")
 VOLUME_FULL: Final = _reason(
     "volume_full", 507, "The volumes are full", "purge secrets, or expand the nodes' volumes")
 SEALED: Final = _reason(
@@ -145,6 +143,9 @@ APPLIER: Final = _reason(
     denied="its applier has not confirmed a version yet: `safe doctor` says why",
     remedy="`safe get {name}` shows what the applier waits for",
     rollout="it gets the version when the applier has confirmed it")
+CANARY_WAIT: Final = _reason(
+    "canary_wait", rollout="it starts when the first pods of a canary have passed")
+"""A node refuses the HELLO of a new pod with this code. It is no failure, and the sidecar keeps asking."""
 NOT_CURRENT: Final = _reason(
     "not_current", denied="this pod is its applier, and applications may use other values than this node has")
 LEFT_OUT: Final = _reason(
@@ -179,7 +180,7 @@ RESTART_DUE: Final = _event(
 NOT_RESTARTED: Final = _event(
     "NotRestarted", "its secrets have changed, but {workload} is not being restarted: {detail}")
 NOTIFY_FAILED: Final = _event("NotifyFailed", "new files are in place but notifying the application failed: {detail}")
-NOT_WELL: Final = _event("NotWell", "the application has been unhealthy since its files changed: {detail}")
+NOT_WELL: Final = _event("NotWell", "the application is unhealthy with its current files: {detail}")
 
 # fmt: on
 

@@ -159,6 +159,18 @@ async def test_failed_recheck_is_reported_until_one_passes(monkeypatch, virtual_
     notifier.cancel()
 
 
+async def test_slow_application_is_checked_as_soon_as_it_listens(monkeypatch, virtual_time):
+    answers = ["GET /: connection refused"] * 9
+    notifier, _, _ = rig(monkeypatch, answers, VerifyRule("http", "GET", "http://127.0.0.1/"))
+    change(notifier, app_started=False)
+    await asyncio.sleep(9.2)  # by the pauses alone, the next check is at 16 s
+    answers.clear()
+    monkeypatch.setattr(module, "check", lambda rule: Check(is_running=True))
+    await asyncio.sleep(0.6)
+    assert notifier.follow_up.confirmed_index == 1
+    notifier.cancel()
+
+
 async def test_a_new_pod_confirms_its_files_once_its_application_listens(monkeypatch):
     monkeypatch.setattr(module, "WAITING_CHECK_SECONDS", 0.01)
     with socket.socket() as server:
