@@ -29,7 +29,7 @@ spec:
       expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:safe-control$')
   variables:
     # Each part of the workload after and before the request, and the keys in it that may differ. A key that holds
-    # another part is compared there.
+    # another part is compared there. Releases up to 0.11.0 restart workloads with the annotation of kubectl.
     - name: parts
       expression: >-
         [[dyn(object.metadata), dyn(oldObject.metadata), dyn(['annotations', 'labels', 'generation', 'managedFields'])],
@@ -38,7 +38,7 @@ spec:
         [dyn(object.spec.template.metadata), dyn(oldObject.spec.template.metadata), dyn(['annotations'])],
         [object.spec.template, oldObject.spec.template]
         .map(each, has(each.metadata.annotations) ? dyn(each.metadata.annotations) : dyn({}))
-        + [dyn(['kubectl.kubernetes.io/restartedAt'])]]
+        + [dyn(['raftsafe.io/restarted-at', 'kubectl.kubernetes.io/restartedAt'])]]
     # The workload's own annotations and labels, after and before. Pods do not inherit them. They may differ, because
     # other webhooks add theirs to the request, and a policy cannot tell who made a change.
     - name: own
@@ -57,8 +57,8 @@ spec:
         || part[0].all(key, key in part[2] || key in part[1] && part[0][key] == part[1][key])
         && part[1].all(key, key in part[2] || key in part[0]))
       message: >-
-        safe-control may change only the annotation kubectl.kubernetes.io/restartedAt of a pod template. If a mutating
-        webhook changed more in this request, exempt safe-control from it
+        safe-control may change only the annotation raftsafe.io/restarted-at of a pod template. If a mutating webhook
+        changed more in this request, exempt safe-control from it
       reason: Forbidden
     - expression: >-
         variables.own.all(pair, pair.all(side, side.all(key,
@@ -119,44 +119,6 @@ metadata:
     app.kubernetes.io/part-of: raftsafe
 spec:
   policyName: raftsafe-control-pods
-  validationActions: [Deny]
----
-# An Eviction has only the name of its pod, so a policy cannot tell whether that was injected. This one ensures that
-# the pod gets its grace period.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: raftsafe-control-evictions
-  labels:
-    app.kubernetes.io/name: raftsafe
-    app.kubernetes.io/component: control
-    app.kubernetes.io/part-of: raftsafe
-spec:
-  failurePolicy: Fail
-  matchConstraints:
-    resourceRules:
-      - apiGroups: [""]
-        apiVersions: [v1]
-        operations: [CREATE]
-        resources: [pods/eviction]
-  matchConditions:
-    - name: by-safe-control
-      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:safe-control$')
-  validations:
-    - expression: "!has(dyn(object).deleteOptions) || !has(dyn(object).deleteOptions.gracePeriodSeconds)"
-      message: safe-control may not change the grace period of a pod that it evicts
-      reason: Forbidden
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: raftsafe-control-evictions
-  labels:
-    app.kubernetes.io/name: raftsafe
-    app.kubernetes.io/component: control
-    app.kubernetes.io/part-of: raftsafe
-spec:
-  policyName: raftsafe-control-evictions
   validationActions: [Deny]
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -91,15 +91,11 @@ rules:
   - apiGroups: [""]
     resources: [serviceaccounts]
     verbs: [list, watch]
-  # A canary does not wait for a workload whose pods a restart would not replace, such as a paused one.
+  # A canary follows the update of each workload, and names an obstacle such as a paused Deployment.
   # A put names the workloads that will not try its value because they are scaled to zero.
   - apiGroups: [apps]
     resources: [deployments, statefulsets, daemonsets]
     verbs: [get, list, watch]
-  # A canary evicts one pod of a workload only if its disruption budget can allow that.
-  - apiGroups: [policy]
-    resources: [poddisruptionbudgets]
-    verbs: [list, watch]
   # A put names the CronJobs that will not try its value. They usually have no pod at that time.
   - apiGroups: [batch]
     resources: [cronjobs]

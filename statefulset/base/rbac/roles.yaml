@@ -155,10 +155,6 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [delete]
-  # A canary replaces one pod before it restarts a workload. An eviction respects disruption budgets.
-  - apiGroups: [""]
-    resources: [pods/eviction]
-    verbs: [create]
   # A pod whose service account was recreated has lost its connection, and is replaced.
   - apiGroups: [""]
     resources: [serviceaccounts]

@@ -86,10 +86,6 @@ class Api:
             raise UnavailableError("the API server created nothing, because of a conflict over another object")
         return _document(status, data, absent=(409,))
 
-    def create_on(self, path: str, body: Mapping[str, Any]) -> bool:
-        """Post to a subresource, such as an eviction. Return False if its object is gone, or fails a precondition."""
-        return _document(*self._read("POST", path, body=body)) is not None
-
     def replace(self, path: str, body: Mapping[str, Any]) -> MutableDocument | None:
         """Update an object and return it, or None if it was changed or deleted since it was read (resourceVersion)."""
         return _document(*self._read("PUT", path, body=body))

@@ -7,8 +7,9 @@ from raftsafe.model import shell
 from raftsafe.model.kube import weight
 
 Metadata = Mapping[str, Any]
-RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
-"""The pod template annotation that `kubectl rollout restart` sets."""
+RESTARTED_AT: Final = "raftsafe.io/restarted-at"
+"""The pod template annotation with which safe-control restarts a workload. Manifests often set the one of `kubectl
+rollout restart`, and a tool that repairs drift would take back a restart through that."""
 
 
 def restarted_at(pod: Mapping[str, Any]) -> str | None:

@@ -8,5 +8,6 @@ replacement/  replaces lost members
 run.py        starts the process; loop.py runs tasks.py on the replica that holds lease.py
 webhook.py    keeps the webhook configurations, as bundle.py and services.py keep CA bundles and Services
 trouble.py    finds the problems that become Events, and event_schedule.py paces those
-store.py      is the client of the store; isolation.py keeps one team's object from ending a task
+store.py      is the client of the store, and canary_poll.py finds the canaries that have changed
+isolation.py  keeps one team's object from ending a task
 """

@@ -13,7 +13,7 @@ from raftsafe.client.errors import UNAVAILABLE, ClientError
 from raftsafe.client.http import Answer, Client
 from raftsafe.client.links import tls
 from raftsafe.client.retries import Failure
-from raftsafe.client.rollouts import evidence, present_value, whole_restarts
+from raftsafe.client.rollouts import evidence, present_value
 from raftsafe.model.api import routes
 from raftsafe.model.api.answers import Canary, LoginRisks, Secret, Sidecar
 from raftsafe.model.api.answers_cluster import Status
@@ -132,6 +132,10 @@ class Store:
         """Return the canaries by secret. This does not wait for an unavailable store, so that other tasks can run."""
         return canaries.list_canaries(self._client)
 
+    def with_canary(self) -> dict[str, Secret]:
+        """Return the secrets that have a canary, by name. This does not wait for an unavailable store."""
+        return canaries.list_secrets(self._client)
+
     def generated(self) -> list[Secret]:
         """Return the secrets with generated fields. This does not wait for an unavailable store."""
         return rotations.list_secrets(self._client)
@@ -151,16 +155,7 @@ class Store:
 
     def canary_gaps(self, name: str) -> list[str]:
         """Describe how a wrong value of a secret could pass a canary, without naming other namespaces' workloads."""
-        consumers = evidence.ask_consumers(self._client, name)
-        rollout = self.rollout(name)
-        namespace = name.partition("/")[0]
-        gaps = evidence.describe_gaps(rollout, consumers, namespace)
-        gaps += whole_restarts.describe(consumers, namespace, pause=rollout.is_paused)
-        # Once pods have got the value or are being replaced, an outage may be the canary's own.
-        canary = rollout.canary
-        is_about_to_begin = rollout.tried and canary is not None and not (canary.pod or canary.is_replacing_pods)
-        outage = present_value.describe_outage(rollout, consumers) if is_about_to_begin else []
-        return outage + canaries.describe_skipped(rollout.skipped, namespace) + gaps
+        return evidence.describe_gaps(self.rollout(name), self.consumers(name), name.partition("/")[0])
 
     def failing_checks(self, name: str) -> list[str]:
         """Describe the checks that fail with a secret's present value, without naming other namespaces' workloads."""

@@ -17,8 +17,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from raftsafe.client.errors import ClientError
-from raftsafe.control.controller import bundle
+from raftsafe.client.errors import UNAVAILABLE, ClientError
+from raftsafe.control.controller import bundle, canary_poll
 from raftsafe.control.controller.pod_events.events import PODS, PodEvents
 from raftsafe.control.controller.pod_events.pod_memory import PodMemory
 from raftsafe.control.controller.quorum import stuck_pods, update_hold
@@ -30,6 +30,7 @@ from raftsafe.control.controller.replacement.report import IDLE_INTERVAL_SECONDS
 from raftsafe.control.controller.restarting.api import MAX_PODS_PER_WORKLOAD
 from raftsafe.control.controller.restarting.restarts import Restarts
 from raftsafe.control.controller.safesecrets.canary_events import CanaryEvents
+from raftsafe.control.controller.safesecrets.edits import Edits
 from raftsafe.control.controller.safesecrets.secrets import SAFE_SECRETS_PATH, SecretReconciler, path_of
 from raftsafe.control.controller.services import Services
 from raftsafe.control.controller.store import Store
@@ -81,6 +82,7 @@ class PeriodicTask(enum.StrEnum):
     MACHINES = "machines"
     AUTHORITY = "authority"
     RESTARTS = "restarts"
+    PLANS = "plans"
     CANARIES = "canaries"
     CRASHES = "crashes"
     LOGINS = "logins"
@@ -95,6 +97,10 @@ RETRY_SECONDS: Final = 5.0
 """The delay before a failed task is retried."""
 ACTIVE_RESTARTS_SECONDS: Final = 2.0
 """The interval between reconciliations of restarts while a change is in progress."""
+_REPORT_SECONDS: Final = 0.3
+"""How long sidecars take to report that a canary has ended."""
+_EDITS_SECONDS: Final = 1.0
+"""How long new specs of SafeSecrets may keep all other tasks waiting."""
 _LOGINS_RETRY_SECONDS: Final = 15.0
 """The delay after a failed request for the logins at risk, which the store finds by listing pods."""
 _SECRET_PATIENCE_SECONDS: Final = 5.0
@@ -107,6 +113,7 @@ PERIOD_SECONDS: Final = {
     PeriodicTask.MACHINES: IDLE_INTERVAL_SECONDS,
     PeriodicTask.AUTHORITY: 5.0,
     PeriodicTask.RESTARTS: 10.0,
+    PeriodicTask.PLANS: canary_poll.IDLE_SECONDS,
     PeriodicTask.CANARIES: 5.0,
     PeriodicTask.CRASHES: 15.0,
     PeriodicTask.LOGINS: 300.0,
@@ -168,6 +175,8 @@ class Tasks:
         self._services = Services(api, namespace, now)
         self._refusals = Refusals(api, now)
         self._canaries = CanaryEvents(api, store, webhooks)
+        self._poll = canary_poll.CanaryPoll(store, now)
+        self._edits = Edits()
         self._replacements = Replacements(api, Replacer(api, store, namespace), replace_after)
         # Records an Event while the store's rolling update waits to protect the quorum.
         self._holds = HoldReporter(api)
@@ -178,9 +187,12 @@ class Tasks:
         # Tasks in namespaces that this store does not serve. They are checked again when the labels are next read.
         self._skipped: dict[Task, str] = {}  # task -> namespace
         self._has_bundle: set[str] = set()  # namespaces, as the watch last reported them
-        # Guards `_queue`, and wakes the worker.
+        # Guards the queues, and wakes the worker.
         self._changed = threading.Condition()
         self._queue: TaskQueue[Task] = TaskQueue(_turn_group, _SECRET_PATIENCE_SECONDS)
+        # The SafeSecrets with a new spec, and since when only they have been taken.
+        self._edited: TaskQueue[Task] = TaskQueue(_turn_group)
+        self._edits_since: float | None = None
         for task in PERIOD_SECONDS:
             self._queue.add(task, 0.0)
         # The webhook task runs first, because it determines which namespaces this store serves.
@@ -218,12 +230,18 @@ class Tasks:
         """Queue a changed SafeSecret, or dequeue a deleted one. A replica without the Lease takes no tasks, so deleted
         resources would otherwise accumulate.
         """
-        task = SecretTask(resource["metadata"]["namespace"], resource["metadata"]["name"])
-        if event != "DELETED":
-            self.add(task)
-            return
+        metadata = resource["metadata"]
+        task = SecretTask(metadata["namespace"], metadata["name"])
+        name = f"{task.namespace}/{task.name}"
         with self._changed:
-            self._queue.remove(task)
+            if event == "DELETED":
+                self._edits.forget(name)
+                self._edited.remove(task)
+                self._queue.remove(task)
+                return
+            is_edited = self._edits.record(name, metadata, time.time_ns() // 1_000_000)
+            (self._edited if is_edited else self._queue).add(task, self._now())
+            self._changed.notify_all()
 
     def add(self, task: Task, after: float = 0.0) -> None:
         """Schedule a task to run in `after` seconds, unless it is already due sooner."""
@@ -238,11 +256,20 @@ class Tasks:
     def due(self) -> Task | None:
         """Remove and return the most urgent task that is due, or None.
 
-        SafeSecrets come last, because each watch starts with all of them, and a namespace's first pod cannot start
-        without its bundle. Among SafeSecrets, the namespaces take turns. One runs every few seconds in any case.
+        A new spec of a SafeSecret comes first. It must be written before the pods of the same deployment start, or they
+        get the old values, and secrets are tried together only if they are written together.
+
+        Other SafeSecrets come last, because each watch starts with all of them, and a namespace's first pod cannot
+        start without its bundle. The namespaces take turns. One SafeSecret runs every few seconds in any case.
         """
         with self._changed:
-            return self._queue.take(self._now())
+            now = self._now()
+            if self._edits_since is None:
+                self._edits_since = now
+            if now - self._edits_since < _EDITS_SECONDS and (task := self._edited.take(now)):
+                return task
+            self._edits_since = None
+            return self._queue.take(now) or self._edited.take(now)
 
     def wait_for_work(self, timeout: float) -> None:
         """Sleep until a task is due or added, `wake` is called, or `timeout` seconds have passed.
@@ -251,7 +278,8 @@ class Tasks:
         off.
         """
         with self._changed:
-            self._changed.wait(max(0.0, min(timeout, self._queue.next_due_at(math.inf) - self._now())))
+            due_at = min(self._queue.next_due_at(math.inf), self._edited.next_due_at(math.inf))
+            self._changed.wait(max(0.0, min(timeout, due_at - self._now())))
 
     def wake(self) -> None:
         with self._changed:
@@ -261,7 +289,9 @@ class Tasks:
         """Run a task and schedule its next run. If this raises UnavailableError or ForbiddenError, the caller must
         retry.
         """
-        if isinstance(task, PeriodicTask):
+        if task == PeriodicTask.PLANS:
+            self.add(task, self._follow_canaries())
+        elif isinstance(task, PeriodicTask):
             self.add(task, self._run_periodic(task))
         elif task.namespace not in self._webhooks:
             self._skipped[task] = task.namespace  # served by another store, unless its label has just changed
@@ -303,6 +333,30 @@ class Tasks:
         elif task == PeriodicTask.CANARIES and not self._canaries.reconcile():
             return REFUSED_RETRY_SECONDS
         return PERIOD_SECONDS[task]
+
+    def _follow_canaries(self) -> float:
+        """Carry out the plans of the canaries, and queue what their progress makes due. Return the seconds until the
+        next poll.
+        """
+        if not (self._restart_asked or self._edits):
+            return canary_poll.IDLE_SECONDS
+        try:
+            polled = self._poll.poll()
+        except ClientError as error:
+            if error.exit_code == UNAVAILABLE or error.is_token_refused:
+                raise UnavailableError(error.message) from None
+            return REFUSED_RETRY_SECONDS  # the task CANARIES logs the refusal
+        for name in polled.changed:
+            if name in self._edits:
+                self.add(SecretTask(*name.split("/", 1)))
+        if polled.changed:
+            self.add(PeriodicTask.CANARIES)
+        if polled.has_any_ended and self._restart_asked:
+            self._restarts.expect_change()
+            self.add(PeriodicTask.RESTARTS, _REPORT_SECONDS)
+        if self._restart_asked:
+            self._restarts.follow_plans(polled.canaries)
+        return polled.next_seconds
 
     def _restore_services(self) -> float:
         """Recreate deleted Services, and return the seconds until the next check."""

@@ -127,6 +127,11 @@ def troubles_of_sidecars(
             yield _trouble_of(metadata, reasons.DISCONNECTED, LONG_DELAY_SECONDS)
 
 
+def is_canary_wait(trouble: Trouble, waiting: Collection[str]) -> bool:
+    """Return whether a trouble only says that a pod has no connection, and the pod's UID is among those `waiting`."""
+    return trouble.uid in waiting and trouble.reason == reasons.event(reasons.DISCONNECTED)
+
+
 def inits_without_connection(pods: Iterable[Metadata], receipts: Iterable[Sidecar]) -> set[tuple[str, str]]:
     """Return the namespace and name of each pod in mode init that is not connected. It may already have its files."""
     connected = {(receipt.namespace, receipt.pod) for receipt in receipts if receipt.connected}

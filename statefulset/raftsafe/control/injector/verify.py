@@ -26,6 +26,7 @@ _PROBES: Final = {"readinessProbe": "readyz", "startupProbe": "startupz", "liven
 """The probes in the order of preference, with Istio's name for each."""
 _LOOPBACK_HOSTS: Final = ("127.0.0.1", "::1", "localhost")
 _FIRST_SIDECAR_WITH_ROUTE: Final = (0, 11)
+_LAST_SIDECAR_WITHOUT_WATCH: Final = (0, 11)
 _TAG_VERSION: Final = re.compile(r":v?(\d{1,4})\.(\d{1,4})\.\d+[^/]*$")
 
 
@@ -71,11 +72,16 @@ def translate(pod: pods.Pod, annotations: Mapping[str, str]) -> Translation:
 
 
 def image_warnings(options: Options, image: str) -> Iterator[str]:
-    """Warn if the sidecar's image may ignore the route. Its check could then fail, or reach another virtual host."""
-    if routes.VARIABLE not in options.environment or not options.custom_image:
+    """Warn if the sidecar's image may not understand the check."""
+    if not options.custom_image:
         return
-    version = _TAG_VERSION.search(image.partition("@")[0])
-    if version is None or (int(version[1]), int(version[2])) < _FIRST_SIDECAR_WITH_ROUTE:
+    tag = _TAG_VERSION.search(image.partition("@")[0])
+    version = (int(tag[1]), int(tag[2])) if tag else (0, 0)
+    has_watch = any(word.startswith("watch=") for word in options.environment.get("SAFE_VERIFY", "").split())
+    if has_watch and version <= _LAST_SIDECAR_WITHOUT_WATCH:
+        yield f"{ANNOTATION}: a sidecar up to 0.11.0 does not start with watch=; check the version of {image}"
+    # Without the route, the check could fail, or reach another virtual host.
+    if routes.VARIABLE in options.environment and version < _FIRST_SIDECAR_WITH_ROUTE:
         yield (
             f"{ANNOTATION}: a sidecar older than 0.11.0 calls 127.0.0.1 without headers, which can undo a right value "
             f"or pass a wrong one; check the version of {image}"

@@ -35,8 +35,8 @@ replaceAfter: $replace_after
 # The default limits of a namespace, such as "secrets=500,bytes=64Mi". If empty, there are no limits.
 # `safe quota` sets other limits for a single namespace.
 quota: $quota
-# Set this to true if any workload uses raftsafe.io/notify: restart. safe-control can then restart workloads and evict
-# pods in every namespace. Admission policies keep it from changing what a pod runs.
+# Set this to true if any workload uses raftsafe.io/notify: restart. safe-control can then restart workloads and delete
+# injected pods in every namespace. Admission policies keep it from changing what a pod runs.
 restartWorkloads: $restart_workloads
 # Set this to true if your pods keep Vault's annotations, and your applications expect JSON in every file that those
 # annotations request. If false, only files named *.json get JSON.

@@ -17,7 +17,7 @@ from raftsafe.client.rollouts import notify_checks
 from raftsafe.control.controller import event_schedule, trouble
 from raftsafe.control.controller.event_schedule import EventSchedule
 from raftsafe.control.controller.isolation import Pass
-from raftsafe.control.controller.pod_events import login_troubles, store_outage
+from raftsafe.control.controller.pod_events import canary_waits, login_troubles, store_outage
 from raftsafe.control.controller.pod_events.crash_troubles import CrashTroubles
 from raftsafe.control.controller.pod_events.pod_memory import PodMemory
 from raftsafe.control.controller.restarting.api import may_restart
@@ -93,13 +93,25 @@ class PodEvents:
             log.warning("sidecars: %s; are the manifests as new as this image?", error.message)
             return
         injected = list(map(trouble.summary, self._pods(labelSelector=INJECTED, fieldSelector=ACTIVE_PODS)))
+        waiting = self._waiting_for_canary()
         may_restart_in = functools.cache(functools.partial(may_restart, self._api))
         troubles = trouble.troubles_of_sidecars(injected, report.receipts, report.stale, report.whole, may_restart_in)
         blocking_rotation = trouble.cannot_follow(injected, report.receipts, self._generated(report.receipts))
         pending = self._pending()
         inits = self._unconnected_inits(pending, report.receipts) if report.whole else ()
-        self._write_due(self._sidecars, (*troubles, *blocking_rotation, *inits, *self._cannot_notify(report.receipts)))
+        found = (*troubles, *blocking_rotation, *inits, *self._cannot_notify(report.receipts))
+        self._write_due(self._sidecars, (each for each in found if not trouble.is_canary_wait(each, waiting)))
         self._write_due(self._waiting, self._waiting_for_store(pending, report.receipts))
+
+    def _waiting_for_canary(self) -> set[str]:
+        """Return the UIDs of the pods that have not started, in workloads whose new pods wait for a canary."""
+        try:
+            workloads = canary_waits.waiting_workloads(self._store.canaries().values())
+        except ClientError as error:
+            log.warning("cannot determine which pods wait for a canary: %s", error.message)
+            return set()
+        pods = self._pods(labelSelector=INJECTED, fieldSelector=_PENDING_PODS) if workloads else ()
+        return {pod.get("uid", "") for pod in pods if canary_waits.workload_name(pod) in workloads}
 
     def _pending(self) -> list[Metadata]:
         """Return the injected pods that are scheduled, but whose application has not started."""

@@ -3,15 +3,15 @@
 Every method may raise UnavailableError and ForbiddenError, unless it only reports.
 
 A *workload* is given as its kind and name, such as ("Deployment", "web"). It is restarted by setting the annotation
-RESTARTED_AT in its pod template, as `kubectl rollout restart` does. Nodes of all releases read that annotation, and the
-admission policies allow no other, so it is used even if the workload's manifest sets it too.
+RESTARTED_AT in its pod template, as `kubectl rollout restart` does with an annotation of its own.
 """
 
+import datetime
+import functools
 import logging
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from raftsafe.client.rollouts.obstacles import RESTART_CONTESTED
 from raftsafe.control.controller import event_schedule
 from raftsafe.control.controller.refusals import Pace
 from raftsafe.control.controller.restarting import plan
@@ -19,8 +19,7 @@ from raftsafe.control.controller.restarting.plan import RESTARTED_AT, Metadata, 
 from raftsafe.control.controller.trouble import Trouble
 from raftsafe.control.injector.patch import INJECTED
 from raftsafe.control.injector.restart import REPLICA_SET, WORKLOADS, owner
-from raftsafe.install.installation import APPLIED
-from raftsafe.kube import ownership, pod_status
+from raftsafe.kube import pod_status
 from raftsafe.kube.api import NAMES_ONLY, Api, utc_now
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.kube.objects import write_event
@@ -34,10 +33,15 @@ MAX_PODS_PER_WORKLOAD: Final = 5
 """How many pods of one workload get an Event."""
 MAX_WORKLOADS_PER_PASS: Final = 10
 """How many workloads get Events in one reconciliation. The Lease is renewed only between tasks."""
-_MAX_OWNERSHIP_ATTEMPTS: Final = 10
-"""A restart makes the workload's controller update its status several times in a row."""
-_EVICTION_LABELS: Final = {"raftsafe.io/eviction": "true"}
-"""The admission policies require it. They apply while any store of the cluster has them."""
+_REVISION: Final = "deployment.kubernetes.io/revision"
+"""The annotation that a Deployment has in common with the ReplicaSet of its present template."""
+_KEPT_NAME_CHARS: Final = 200
+"""How much of a Deployment's name is certain to be in those of its ReplicaSets."""
+
+
+def new_moment() -> str:
+    """Return the time for the annotation. With its microseconds, it differs from that of every earlier restart."""
+    return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 def may_restart(api: Api, namespace: str) -> bool:
@@ -45,25 +49,8 @@ def may_restart(api: Api, namespace: str) -> bool:
     return api.allowed("SelfSubjectAccessReview", {"resourceAttributes": restart_rights.to_restart(namespace)})
 
 
-def may_evict(api: Api, namespace: str) -> bool:
-    """Return whether the installation lets safe-control evict the pods of a namespace."""
-    return api.allowed("SelfSubjectAccessReview", {"resourceAttributes": restart_rights.to_evict(namespace)})
-
-
-def _owns_restart(entry: Mapping[str, Any]) -> bool:
-    """Return whether an entry of `managedFields` has the annotation RESTARTED_AT of the pod template."""
-    fields = entry.get("fieldsV1") or {}
-    for key in "spec", "template", "metadata", "annotations":
-        fields = fields.get(f"f:{key}") or {}
-    return f"f:{RESTARTED_AT}" in fields
-
-
-def _may_revert_restart(entry: Mapping[str, Any]) -> bool:
-    """Helm and kubectl apply only when somebody runs them, and a dashboard's restart button applies no manifest."""
-    if not _owns_restart(entry) or entry["manager"] == "helm" or entry["manager"].startswith("kubectl"):
-        return False
-    own_annotations = entry["fieldsV1"].get("f:metadata", {}).get("f:annotations", {})
-    return entry.get("operation") == "Apply" or f"f:{APPLIED}" in own_annotations
+def _revision_of(document: Mapping[str, Any]) -> str:
+    return str(((document.get("metadata") or {}).get("annotations") or {}).get(_REVISION, ""))
 
 
 class Namespace:
@@ -75,9 +62,13 @@ class Namespace:
         self._pods_path = kube_paths.PODS.within(name)
         # The owner of each ReplicaSet that has been read, or the ReplicaSet itself if it has none.
         self._owners: dict[Workload, Workload] = {}
-        listed = api.items(self._pods_path, NAMES_ONLY, labelSelector=INJECTED)
-        self.pods: list[Metadata] = [plan.summary(pod["metadata"]) for pod in listed]
-        self.evicted_from: set[Workload] = set()
+        self._revisions: dict[Workload, str] = {}  # of those ReplicaSets
+
+    @functools.cached_property
+    def pods(self) -> list[Metadata]:
+        """The injected pods, which are listed on first use."""
+        listed = self._api.items(self._pods_path, NAMES_ONLY, labelSelector=INJECTED)
+        return [plan.summary(pod["metadata"]) for pod in listed]
 
     def workload_of(self, pod: Metadata) -> Workload:
         """Return the pod's controller, or that controller's owner if it is a ReplicaSet with one."""
@@ -88,19 +79,33 @@ class Namespace:
             # An owner is a kind and a name. Both are empty if there is none.
             replica_set_owner = ("", "") if replica_set is None else owner(replica_set["metadata"])
             self._owners[controller] = replica_set_owner if replica_set_owner[0] else controller
+            self._revisions[controller] = _revision_of(replica_set or {})
         return self._owners.get(controller, controller)
 
-    def pods_of_account(self, account: str) -> list[Metadata]:
-        """Return the pods of a service account, including those that have not started."""
-        query = {"labelSelector": INJECTED, "fieldSelector": kube_paths.by_account(account)}
-        listed = self._api.items(self._pods_path, NAMES_ONLY, **query)
-        return [plan.summary(pod["metadata"]) for pod in listed]
+    def pods_of(self, workload: Workload) -> list[Metadata]:
+        """Return the workload's pods that are not terminating."""
+        return [pod for pod in self.pods if self._belongs_to(pod, workload)]
+
+    def _belongs_to(self, pod: Metadata, workload: Workload) -> bool:
+        # A ReplicaSet's name begins with that of its Deployment, so those of other Deployments need not be read.
+        is_candidate = plan.controller_of(pod)[1].startswith(workload[1][:_KEPT_NAME_CHARS])
+        return is_candidate and not pod.get("deletionTimestamp") and self.workload_of(pod) == workload
+
+    def staying(self, document: Mapping[str, Any], pods: Iterable[Metadata]) -> list[Metadata]:
+        """Return those of a workload's pods that have its present template, so that no update is replacing them."""
+        revision = _revision_of(document)
+        current = [pod for pod in pods if plan.has_template_of(document, pod)]
+        return [pod for pod in current if not revision or self._replica_set_revision(pod) in ("", revision)]
+
+    def _replica_set_revision(self, pod: Metadata) -> str:
+        self.workload_of(pod)
+        return self._revisions.get(plan.controller_of(pod), "")
 
     def readiness(self, workload: Workload) -> Iterator[tuple[Metadata, bool]]:
         """Read the workload's pods again, and yield each that is not terminating, with whether it is Ready."""
         for pod in self._api.items(self._pods_path, labelSelector=INJECTED):
             metadata = plan.summary(pod["metadata"])
-            if not metadata.get("deletionTimestamp") and self.workload_of(metadata) == workload:
+            if self._belongs_to(metadata, workload):
                 yield metadata, pod_status.is_ready(pod)
 
     def path(self, workload: Workload) -> str:
@@ -116,58 +121,7 @@ class Namespace:
             "metadata": {"resourceVersion": document["metadata"]["resourceVersion"]},
             "spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: moment}}}},
         }
-        patched = self._api.patch(self.path(workload), body)
-        if patched is None:
-            return False
-        try:
-            self._give_up_ownership(workload, patched)
-            self._warn_of_rival(workload, document)
-        except (ForbiddenError, UnavailableError) as error:  # the restart itself has succeeded
-            log.warning("%s %s/%s: %s may conflict later: %s", workload[0], self.name, workload[1], RESTARTED_AT, error)
-        return True
-
-    def _give_up_ownership(self, workload: Workload, patched: Mapping[str, Any]) -> None:
-        """Leave the annotation without an owner, so that a server-side apply, as by Helm 4, can set it again.
-
-        A write always makes its author an owner, so this takes a second one.
-        """
-        document: Mapping[str, Any] | None = patched
-        for _ in range(_MAX_OWNERSHIP_ATTEMPTS):
-            if document is None:
-                return
-            managers = ownership.managers(document)
-            others = [entry for entry in managers if entry["manager"] != ownership.MANAGER or not _owns_restart(entry)]
-            if others == managers:
-                return
-            metadata = {"resourceVersion": document["metadata"]["resourceVersion"], "managedFields": others}
-            if self._api.patch(self.path(workload), {"metadata": metadata}) is not None:
-                return
-            document = self.read(workload)
-        raise UnavailableError("the workload keeps changing")
-
-    def _warn_of_rival(self, workload: Workload, before: Mapping[str, Any]) -> None:
-        """Record an Event if a tool that may repair drift has applied the annotation from a manifest."""
-        rivals = [entry["manager"] for entry in ownership.managers(before) if _may_revert_restart(entry)]
-        if not rivals:
-            return
-        message = (
-            f"{rivals[0]} applies the annotation {RESTARTED_AT}, with which raftsafe restarts the pods; if it reverts "
-            "that, as with self-heal, a restart or a canary cannot end; remove the annotation from the manifest, or "
-            "give it another name there"
-        )
-        kind, name = workload
-        trouble = Trouble(self.name, name, before["metadata"].get("uid") or "", RESTART_CONTESTED, message)
-        write_event(self._api, event_schedule.event(trouble, utc_now(), "apps/v1", kind))
-
-    def evict(self, pod: Metadata) -> bool:
-        """Evict the pod, and return False if it is gone. Raises ThrottledError if a disruption budget forbids that."""
-        eviction = {
-            "apiVersion": "policy/v1",
-            "kind": "Eviction",
-            "metadata": {"namespace": self.name, "name": pod["name"], "labels": _EVICTION_LABELS},
-            "deleteOptions": {"preconditions": {"uid": pod["uid"]}},
-        }
-        return self._api.create_on(kube_paths.PODS.one(self.name, pod["name"], "eviction"), eviction)
+        return self._api.patch(self.path(workload), body) is not None
 
     def delete_if_unready(self, pod: Metadata, account: str) -> bool:
         """Delete the pod if it is not Ready, and return whether it was deleted.

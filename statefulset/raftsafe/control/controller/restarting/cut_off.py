@@ -185,7 +185,7 @@ class CutOffRestarts:
         kept, why_kept = not_replaced(workload[1], document["spec"], pods)
         self._report(namespace.name, workload, kept, why_kept)
         replaceable = plan.without(pods, kept)
-        if plan.is_under_way(document["spec"], replaceable):
+        if not namespace.staying(document, replaceable):
             return
         for pod in replaceable:
             why = self._why_not(namespace, workload, document, pod, siblings, causes)
@@ -214,7 +214,7 @@ class CutOffRestarts:
         if cause != cut_off.ACCOUNT_RECREATED:
             if self._clock() - absence.since < RECONNECT_SECONDS:
                 return None
-            if not plan.all_differ_from(self._moments.get(namespace.path(workload), ""), [pod]):
+            if plan.moment_of(pod) == self._moments.get(namespace.path(workload), ""):
                 return f"it already replaces a pod that was cut off: {cut_off.CAUSES[cause]}"
         stops_pods = rolling_update.first_step(workload[0], document).stopped > 0
         if why := obstacle(cause, absence.lost_ms, siblings, stops_pods):

@@ -21,6 +21,9 @@ from raftsafe.sidecar.wire import reasons
 from raftsafe.terminal import output
 
 RESTARTED_AT: Final = workload_rules.RESTARTED_AT
+KUBECTL_RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
+"""The annotation with which users restart a workload."""
+_REVISION_LABEL: Final = "controller-revision-hash"
 POD: Final = "Pod"
 """The workload kind used for a pod that has no controller."""
 MAX_NAMED_SECRETS: Final = 3
@@ -47,10 +50,10 @@ class Outdated:
 def summary(pod: Metadata) -> Metadata:
     """Reduce a pod's metadata to what restarts depend on, so that all pods fit in memory."""
     annotations = pod_summary.settings(pod, (NOTIFY,))
-    if (moment := _moment_of(pod)) is not None:
-        annotations[RESTARTED_AT] = moment
+    annotations |= _restart_marks(pod)
     identity = pick(pod, ("name", "uid", "creationTimestamp", "deletionTimestamp"))
-    return identity | pod_summary.controller(pod) | {"annotations": annotations}
+    labels = pick(pod.get("labels"), (_REVISION_LABEL,))
+    return identity | pod_summary.controller(pod) | {"annotations": annotations, "labels": labels}
 
 
 def without(pods: Iterable[Metadata], excluded: Iterable[Metadata]) -> list[Metadata]:
@@ -70,13 +73,13 @@ def outdated(
     receipts: Mapping[str, Sidecar],
     workload: Callable[[Metadata], Workload] = controller_of,
     rejected: Container[str] = (),
-    paused: Container[str] = (),
+    waiting: Container[str] = (),
 ) -> dict[Workload, Outdated]:
     """Return the workloads with a pod that asks for a restart, or that is in `rejected` because it started with an
     undone version. `receipts` holds those of connected sidecars, by pod name.
 
     `workload` returns the workload that a pod belongs to. A version is *undone* if its canary failed. The versions of
-    the `paused` secrets are left out, because a restart for another secret cannot wait until those are the same.
+    the `waiting` secrets are left out, because a restart for another secret cannot wait until those are the same.
     """
     workloads: dict[Workload, Outdated] = {}
     for pod in pods:
@@ -90,7 +93,7 @@ def outdated(
         if receipt.error not in (reasons.NO_SPACE, reasons.WRITE_FAILED):  # such a pod is not waited for
             state.versions = state.versions or {}
             for name, version in merge.relied_on(receipt).items():
-                if name in paused:
+                if name in waiting:
                     continue
                 first_seen = state.versions.setdefault(name, version)
                 if version != first_seen:
@@ -129,24 +132,22 @@ def restarted_at(spec: Mapping[str, Any]) -> str | None:
     return workload_rules.restarted_at(spec["template"])
 
 
-def all_differ_from(moment: str | None, pods: Iterable[Metadata]) -> bool:
-    """Return whether none of these pods has the restart time `moment` as its annotation.
-
-    A pod has the annotations of the template that it was created from, so a template with `moment` replaces them all.
-    """
-    return not created_at(moment, pods)
-
-
-def created_at(moment: str | None, pods: Iterable[Metadata]) -> list[Metadata]:
-    """Return the pods that were created from a template with the restart time `moment`."""
-    mark = workload_rules.restart_mark(moment)
-    return [pod for pod in pods if _moment_of(pod) == mark]
-
-
-def _moment_of(pod: Metadata) -> str | None:
+def moment_of(pod: Metadata) -> str | None:
+    """Return the annotation that a pod has from its template, or None if that was never restarted."""
     return workload_rules.restart_mark((pod.get("annotations") or {}).get(RESTARTED_AT))
 
 
-def is_under_way(spec: Mapping[str, Any], pods: Iterable[Metadata]) -> bool:
-    """Return whether the workload has been restarted since each of these pods was created."""
-    return all_differ_from(restarted_at(spec), pods)
+def has_template_of(document: Mapping[str, Any], pod: Metadata) -> bool:
+    """Return False if the pod's own metadata shows that its workload has got another template since it was created.
+
+    That is so after any restart, and after any release of a StatefulSet.
+    """
+    revision = (document.get("status") or {}).get("updateRevision")
+    if revision and (pod.get("labels") or {}).get(_REVISION_LABEL, revision) != revision:
+        return False
+    return _restart_marks(pod) == _restart_marks(document["spec"]["template"].get("metadata") or {})
+
+
+def _restart_marks(metadata: Metadata) -> dict[str, str | None]:
+    moments = pick(metadata.get("annotations"), (RESTARTED_AT, KUBECTL_RESTARTED_AT))
+    return {key: workload_rules.restart_mark(moment) for key, moment in moments.items()}

@@ -21,7 +21,7 @@ class Restart(NamedTuple):
 
     versions: Set[SecretVersion]
     """The change that it was for."""
-    moment: str
+    moment: str | None
     attempts: int
 
 
@@ -31,7 +31,7 @@ class Reverts:
     def __init__(self) -> None:
         self._last: dict[str, Restart] = {}
 
-    def record(self, path: str, document: Mapping[str, Any], versions: Set[SecretVersion], moment: str) -> None:
+    def record(self, path: str, document: Mapping[str, Any], versions: Set[SecretVersion], moment: str | None) -> None:
         """Record a restart. `document` is the workload as it was before."""
         attempts = self._reverted(path, document, versions) + 1
         self._last.pop(path, None)

@@ -5,11 +5,10 @@ restarts.py explains the causes and the terms.
 
 import logging
 from collections.abc import Callable, Mapping, Sequence, Set
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from raftsafe.control.controller.restarting import plan
 from raftsafe.control.controller.restarting.api import MAX_PODS_PER_WORKLOAD, Namespace, ObstacleReporter
-from raftsafe.control.controller.restarting.foreign import ForeignSteps
 from raftsafe.control.controller.restarting.pauses import Pauses, SecretVersion
 from raftsafe.control.controller.restarting.plan import Metadata, Workload
 from raftsafe.control.controller.restarting.reverts import Reverts
@@ -23,20 +22,12 @@ log = logging.getLogger("safe-control")
 
 ACTIVE_SECONDS: Final = 120.0
 """How long after a restart the next step of its change is expected."""
+CANNOT_DELETE: Final = (
+    "delete this pod, which is not Ready with an undone version or an ended login; safe-control may not delete it"
+)
 
 Receipts = Mapping[str, Sidecar]
 """The receipts of one namespace's connected sidecars, by pod."""
-
-
-class TrialRestart(NamedTuple):
-    """The last restart of a workload for a canary."""
-
-    namespace: str
-    workload: Workload
-    trial: SecretVersion
-    moment: str
-    previous: str | None
-    """The annotation that `moment` replaced."""
 
 
 class RestartSteps:
@@ -46,9 +37,7 @@ class RestartSteps:
         self._now = now
         self._clock = clock
         self.pauses = Pauses()
-        self.foreign = ForeignSteps()
         self.obstacles = ObstacleReporter(api, clock)
-        self.trials: dict[str, TrialRestart] = {}  # by workload path; losing it only costs a restart
         self._reverts = Reverts()
         self._active_until = 0.0
 
@@ -118,8 +107,8 @@ class RestartSteps:
         changed: Set[SecretVersion] = frozenset(),
         *,
         urgent: bool = False,
-    ) -> str:
-        """Restart a workload unless it is too soon. Return the new annotation, or "" if nothing has changed.
+    ) -> None:
+        """Restart a workload unless it is too soon.
 
         `pods` get an Event if the restart fails. `paced` has the versions that may skip the pause, and `cause`
         completes the log line. `changed` has any other versions that the restart is for. An `urgent` restart skips
@@ -130,26 +119,63 @@ class RestartSteps:
         now = self._clock()
         if why := self._reverts.obstacle(path, document, paced | changed):
             self.obstacles.report(namespace.name, workload, pods, why)
-            return ""
+            return
         skips_pause = self.pauses.may_skip(path, paced) and (urgent or rolling_update.is_rolled_out(kind, document))
         if not skips_pause and not self.pauses.is_over(path, now):
-            return ""
+            return
         moment = self._now()
         try:
             if not namespace.set_restarted_at(workload, document, moment):
-                return ""
+                return
             outcome = f"is restarted, {cause}"
             self._reverts.record(path, document, paced | changed, moment)
             self.note_activity()
-            self.trials.pop(path, None)
         except (ForbiddenError, UnavailableError) as error:
             # A namespace's policy or an unavailable webhook may reject the patch. That must not block other workloads.
             outcome = f"has to be restarted, {cause}: {error}"
-            moment = ""
             self.obstacles.write_events(namespace.name, workload, pods, str(error))
         if skips_pause:
             self.pauses.skip(path, now, paced)
         else:
             outcome += f"; the next restart is in {self.pauses.begin(path, now):.0f} s at the earliest"
         log.info("%s %s/%s %s", kind, namespace.name, name, outcome)
-        return moment
+
+    def set_moment(
+        self,
+        namespace: Namespace,
+        workload: Workload,
+        document: Mapping[str, Any],
+        pods: Sequence[Metadata],
+        versions: Set[SecretVersion],
+        moment: str | None,
+    ) -> bool:
+        """Set the annotation because of `versions`, without regard to the pause. Return whether that has succeeded.
+
+        `pods` get an Event if it fails.
+        """
+        path = namespace.path(workload)
+        if why := self._reverts.obstacle(path, document, versions):
+            self.obstacles.report(namespace.name, workload, pods, why)
+            return False
+        try:
+            if not namespace.set_restarted_at(workload, document, moment):
+                return False
+        except (ForbiddenError, UnavailableError) as error:
+            self.obstacles.report_refusal(namespace.name, workload, pods, "it cannot be changed", error)
+            return False
+        self._reverts.record(path, document, versions, moment)
+        return True
+
+    def delete_unready(
+        self, namespace: Namespace, receipts: Receipts, workload: Workload, pods: Sequence[Metadata]
+    ) -> None:
+        """Delete those of the pods with an undone version or an ended login that are not Ready, or report why not."""
+        for pod in pods:
+            name = pod["name"]
+            try:
+                if namespace.delete_if_unready(pod, receipts[name].serviceaccount):
+                    log.info("pod %s/%s is deleted: it is not Ready with an unusable value", namespace.name, name)
+            except ForbiddenError as error:
+                self.obstacles.report_refusal(namespace.name, workload, [pod], CANNOT_DELETE, error)
+            except UnavailableError as error:
+                self.obstacles.report_refusal(namespace.name, workload, [pod], "this pod cannot be deleted", error)

@@ -5,7 +5,7 @@ While `secret.applying` is set, only the applier gets the newest version, and ap
 """
 
 import contextlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -14,7 +14,6 @@ from raftsafe.client import merge
 from raftsafe.client.errors import ClientError
 from raftsafe.control.controller.restarting.pauses import MAX_PAUSE_SECONDS
 from raftsafe.control.controller.store import Store
-from raftsafe.model import grants
 from raftsafe.model.api import routes
 from raftsafe.model.api.answers import Canary, Secret, Sidecar, Version
 
@@ -32,26 +31,30 @@ class Versions:
         self._histories: dict[str, Sequence[Version]] = {}
         self._ended: dict[str, set[int]] = {}  # secret -> the versions in use whose login has ended
         self._ending: dict[str, int] = {}  # secret -> the version with which its canary or rotation ends
-        self.paused: set[str] = set()
-        """The secrets whose canary is paused."""
+        self.running: dict[str, Canary] = {}
+        """The running canaries by secret. There are none if listing them is forbidden."""
 
-    def refresh(self) -> dict[str, Canary]:
-        """Forget the store's responses, and return the running canaries by secret, or {} if listing them is
-        forbidden.
-        """
+    @property
+    def waiting(self) -> set[str]:
+        """The secrets whose canary waits for a user. Meanwhile, a new pod starts with the previous version."""
+        return {name for name, canary in self.running.items() if canary.is_paused or canary.is_blocked}
+
+    def refresh(self) -> None:
+        """Forget the store's responses, and read the canaries."""
         self._secrets = {}
         self._histories = {}
         self._ended = {}
         try:
-            canaries = self._store.canaries()
+            self.note_canaries(self._store.canaries())
         except ClientError as error:
             if error.code != "forbidden":
                 raise
-            return {}
-        running = {name: canary for name, canary in canaries.items() if canary.state == "running"}
-        self.paused = {name for name, canary in running.items() if canary.is_paused}
-        self._ending |= {name: canary.version for name, canary in running.items()}
-        return running
+            self.note_canaries({})
+
+    def note_canaries(self, canaries: Mapping[str, Canary]) -> None:
+        """Take note of all canaries. A short one can begin and end between two reconciliations."""
+        self.running = {name: canary for name, canary in canaries.items() if canary.state == "running"}
+        self._ending |= {name: canary.version for name, canary in self.running.items()}
 
     def is_settled(self, name: str, version: int, account: str) -> bool:
         """Return whether a new pod of a service account would get `version`, and keep it.
@@ -70,31 +73,6 @@ class Versions:
             # Applications get the released version until the applier is done.
             return secret.applying.released <= version
         return _before_trial(secret) is None and secret.version <= version
-
-    def awaits_applier(self, name: str) -> bool:
-        """Return whether the newest version is withheld from applications until the secret's applier has applied it."""
-        secret = self._secret(name)
-        return bool(secret and secret.applying and secret.applying.released < secret.version)
-
-    def is_admitted(self, name: str, canary: Canary, account: str) -> bool:
-        """Return whether the new pods of a service account (namespace/name) try the version of a canary."""
-        if canary.restart_stage != "all":
-            return account == canary.restarting
-        secret = self._secret(name)
-        return secret is not None and account != secret.applier and grants.cover(secret.grants, account)
-
-    def skipped(self, name: str) -> dict[str, str]:
-        """Return why the canary of a secret does not wait for a workload, by namespace/Kind/name."""
-        secret = self._secret(name)
-        return {} if secret is None else {entry.workload: entry.reason for entry in secret.skipped or ()}
-
-    def added_fields_ms(self, name: str, canary: Canary) -> int | None:
-        """Return when the version of a canary was written, or None unless it has a field that the previous lacks."""
-        versions = {entry.version: entry for entry in self._history(name)}
-        if (tried := versions.get(canary.version)) is None or (before := versions.get(canary.before)) is None:
-            return None
-        is_added = {field.name for field in tried.fields} - {field.name for field in before.fields}
-        return tried.created_ms if is_added else None
 
     def is_paced(self, name: str, version: int, account: str) -> bool:
         """Return whether a version is one step of a change that continues only when the pods have it.
@@ -149,21 +127,6 @@ class Versions:
         """Return the secrets and versions that a pod's application started with, and that never passed their canary."""
         started = (receipt.started or {}).items()
         return {(name, version) for name, version in started if version and version in self._rejected_versions(name)}
-
-    def rejected_since_ms(self, receipt: Sidecar) -> int:
-        """Return when the first version was written that `rejected_in` finds in a pod. There must be one."""
-        rejected = self.rejected_in(receipt)
-        return min(
-            each.created_ms for name, number in rejected for each in self._history(name) if each.version == number
-        )
-
-    def has_lost_field(self, receipt: Sidecar) -> bool:
-        """Return whether a pod cannot render its files since the undo of a version that had added a field."""
-        for name, version in self.rejected_in(receipt) if receipt.render else ():
-            fields = {entry.version: {field.name for field in entry.fields} for entry in self._history(name)}
-            if fields[version] - fields.get(receipt.placed.get(name, 0), fields[version]):
-                return True
-        return False
 
     def ended_in(self, receipt: Sidecar) -> set[tuple[str, int]]:
         """Return the secrets whose login has ended for a pod's application, with the versions in the pod's files."""

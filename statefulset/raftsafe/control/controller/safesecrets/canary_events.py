@@ -4,9 +4,9 @@ A secret may have no Kubernetes object, so the Events go to the first pod that t
 pod, they refer to the secret's SafeSecret, whether or not that exists. The workloads that have tried the version get
 a copy.
 
-Each wave of a canary, and its undoing, is a *step*.
+A canary takes a *step* when a turn of its plan begins, and when it is paused, resumed, blocked, released or undone.
 
-The store is polled, so a step shorter than 5 s may be only in the audit log.
+The store is polled, so a short step may be only in the audit log.
 """
 
 import hashlib
@@ -21,13 +21,14 @@ from raftsafe.control.controller import event_schedule
 from raftsafe.control.controller.isolation import Pass
 from raftsafe.control.controller.safesecrets import canary_workloads
 from raftsafe.control.controller.safesecrets.canary_workloads import Workload
-from raftsafe.control.controller.safesecrets.reconcile import API_VERSION, KIND
+from raftsafe.control.controller.safesecrets.reconcile import API_VERSION, BLOCKED, KIND, UNDONE
+from raftsafe.control.controller.safesecrets.trial import describe_way_out
 from raftsafe.control.controller.store import Store
 from raftsafe.control.controller.trouble import Trouble
 from raftsafe.kube.api import NAMES_ONLY, Api, utc_now
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.model.api import queries, routes
-from raftsafe.model.api.answers import Canary
+from raftsafe.model.api.answers import Canary, Secret
 from raftsafe.model.basic import WHY_NOT_KEPT
 from raftsafe.model.kube import kube_paths
 
@@ -49,52 +50,59 @@ def _subject(secret: str, canary: Canary) -> tuple[str, str]:
 
 def event_name(secret: str, canary: Canary) -> str:
     """Return the Event's name, which is unique to the canary's current step and the same in every replica."""
-    # The eviction of a pod and the admission of its replacement are one step.
-    began = [first.workload for first in canary.first_pods] or canary.since_ms
-    step = f"{secret} {canary.version} {canary.wave} {canary.state} {began}{canary.pause or ''}"
+    step = f"{_stage(secret, canary)} {canary_workloads.begun(canary)}"
     return _name_for(_subject(secret, canary)[1], step)
+
+
+def _stage(secret: str, canary: Canary) -> str:
+    """Identify the step without its turn. A workload gets one Event for each stage."""
+    return f"{secret} {canary.version} {canary.wave} {canary.state} {canary.pause or ''} {canary.is_blocked}"
 
 
 def _name_for(subject: str, step: str) -> str:
     return f"{event_schedule.name_prefix(subject)}.canary.{hashlib.sha256(step.encode()).hexdigest()[:16]}"
 
 
-def event(secret: str, canary: Canary, uid: str, now: str) -> dict[str, Any]:
+def event(secret: Secret, canary: Canary, uid: str, now: str) -> dict[str, Any]:
     """Return the Event for the canary's current step. `uid` is that of its subject, or "" if that does not exist."""
-    namespace, name = _subject(secret, canary)
+    namespace, name = _subject(secret.name, canary)
     trouble = _describe_step(secret, canary, namespace, name, uid)
     api_version, kind = ("v1", "Pod") if canary.pod else (API_VERSION, KIND)
-    metadata = {"name": event_name(secret, canary), "namespace": namespace}
+    metadata = {"name": event_name(secret.name, canary), "namespace": namespace}
     return event_schedule.event(trouble, now, api_version, kind) | {"metadata": metadata, "type": _event_type(canary)}
 
 
-def _workload_event(secret: str, canary: Canary, workload: Workload, uid: str, now: str) -> dict[str, Any]:
+def _workload_event(secret: Secret, canary: Canary, workload: Workload, uid: str, now: str) -> dict[str, Any]:
     trouble = _describe_step(secret, canary, workload.namespace, workload.name, uid)
-    step = f"{event_name(secret, canary)} {workload.kind} {workload.name}"
+    step = f"{_stage(secret.name, canary)} {workload.kind} {workload.name}"
     metadata = {"name": _name_for(workload.name, step), "namespace": workload.namespace}
     document = event_schedule.event(trouble, now, "apps/v1", workload.kind)
     return document | {"metadata": metadata, "type": _event_type(canary)}
 
 
 def _event_type(canary: Canary) -> str:
-    return "Warning" if canary.state == "undone" else "Normal"
+    return "Warning" if canary.state == "undone" or canary.is_blocked else "Normal"
 
 
-def _describe_step(secret: str, canary: Canary, namespace: str, name: str, uid: str) -> Trouble:
-    reason = "CanaryUndone" if canary.state == "undone" else "CanaryWave"
+def _describe_step(secret: Secret, canary: Canary, namespace: str, name: str, uid: str) -> Trouble:
+    reason = UNDONE if canary.state == "undone" else BLOCKED if canary.is_blocked else "CanaryWave"
     # A secret is foreign if it is in another namespace than the Event.
-    description = describe_canary(canary, namespace, foreign=not secret.startswith(f"{namespace}/"))
-    return Trouble(namespace, name, uid, reason, f"{secret}: {description}")
+    is_foreign = not secret.name.startswith(f"{namespace}/")
+    description = describe_canary(canary, namespace, foreign=is_foreign, verdict=secret.verdict or None)
+    if reason == BLOCKED and not is_foreign:
+        description += f"; {describe_way_out(secret.name)}"
+    return Trouble(namespace, name, uid, reason, f"{secret.name}: {description}")
 
 
-def untried_event(secret: str, version: int, uid: str, now: str, no_canary: bool = False) -> dict[str, Any]:
-    """Return the Event for a version that no pod has tried. `uid` is that of its SafeSecret, or "" if unknown. The
-    Event's name is the same for every caller.
+def untried_event(secret: Secret, uid: str, now: str) -> dict[str, Any]:
+    """Return the Event for a current version that no pod has tried. `uid` is that of its SafeSecret, or "" if unknown.
+    The Event's name is the same for every caller.
     """
-    namespace, _, name = secret.partition("/")
-    trouble = Trouble(namespace, name, uid, "CanaryUntried", f"{secret}: {describe_untried(version, no_canary)}")
-    metadata = {"name": f"{event_schedule.name_prefix(name)}.untried.{version}", "namespace": namespace}
-    event_type = "Normal" if version == 1 else "Warning"  # a first version is never tried
+    namespace, _, name = secret.name.partition("/")
+    description = describe_untried(secret.version, bool(secret.no_canary), secret.verdict or None)
+    trouble = Trouble(namespace, name, uid, "CanaryUntried", f"{secret.name}: {description}")
+    metadata = {"name": f"{event_schedule.name_prefix(name)}.untried.{secret.version}", "namespace": namespace}
+    event_type = "Normal" if secret.version == 1 else "Warning"  # a first version is never tried
     return event_schedule.event(trouble, now, API_VERSION, KIND) | {"metadata": metadata, "type": event_type}
 
 
@@ -120,7 +128,8 @@ class CanaryEvents:
         Raises UnavailableError.
         """
         try:
-            canaries = self._store.canaries()
+            secrets = self._store.with_canary()
+            canaries = {name: secret.canary for name, secret in secrets.items() if secret.canary}
             self._report_untried({name for name, canary in canaries.items() if canary.state == "running"})
         except ClientError as error:
             if error.exit_code == UNAVAILABLE or error.is_token_refused:
@@ -142,9 +151,10 @@ class CanaryEvents:
         in_turns = event_schedule.round_robin(unwritten, lambda name: recent[name][0].partition("/")[0])
         this_pass = Pass()
         for name in in_turns[:MAX_EVENTS_PER_PASS]:
-            with this_pass.step(f"{recent[name][0]}: cannot record the Event for its canary"):
-                self._write(*recent[name])
-                self._write_on_workloads(*recent[name])
+            secret, canary = recent[name]
+            with this_pass.step(f"{secret}: cannot record the Event for its canary"):
+                self._write(secrets[secret], canary)
+                self._write_on_workloads(secrets[secret], canary)
                 self._written.add(name)
         return True
 
@@ -166,7 +176,7 @@ class CanaryEvents:
             secret = self._store.get(routes.GET_SECRET, name, queries.GetQuery(consistency="local"))
             if secret.untried:
                 path = kube_paths.EVENTS.within(name.partition("/")[0])
-                self._api.create(path, untried_event(name, secret.version, "", utc_now(), bool(secret.no_canary)))
+                self._api.create(path, untried_event(secret, "", utc_now()))
         except ClientError as error:
             if error.code != "not_found":
                 raise
@@ -177,13 +187,14 @@ class CanaryEvents:
         """Return whether the canary has begun, is in a served namespace, and took its last step recently."""
         if canary.why == WHY_NOT_KEPT:  # the undo had its Event before the cleanup
             return False
-        has_begun = bool(canary.pod) or canary.is_replacing_pods or canary.state == "undone"
+        has_begun = canary.pod or canary_workloads.begun(canary) or canary.is_blocked or canary.state == "undone"
         namespace, _ = _subject(secret, canary)
-        return has_begun and namespace in self._served and self._wall() - canary.since_ms / 1000 < EVENT_TTL_SECONDS
+        is_recent = self._wall() - canary.since_ms / 1000 < EVENT_TTL_SECONDS
+        return bool(has_begun) and namespace in self._served and is_recent
 
-    def _write(self, secret: str, canary: Canary) -> None:
+    def _write(self, secret: Secret, canary: Canary) -> None:
         """Create the Event for the canary's current step. A refusal is only logged."""
-        namespace, name = _subject(secret, canary)
+        namespace, name = _subject(secret.name, canary)
         try:
             if canary.pod:
                 pods = self._api.items(
@@ -195,10 +206,10 @@ class CanaryEvents:
                 uid = resource["metadata"]["uid"] if resource else ""
             self._api.create(kube_paths.EVENTS.within(namespace), event(secret, canary, uid, utc_now()))
         except ForbiddenError as error:  # as in a terminating namespace
-            log.warning("%s: cannot record the Event for its canary: %s", secret, error)
+            log.warning("%s: cannot record the Event for its canary: %s", secret.name, error)
 
-    def _write_on_workloads(self, secret: str, canary: Canary) -> None:
-        workloads = self._workloads[secret, canary.version]
+    def _write_on_workloads(self, secret: Secret, canary: Canary) -> None:
+        workloads = self._workloads[secret.name, canary.version]
         workloads.update(canary_workloads.trying(self._api, canary, self._served))
         for workload in sorted(workloads)[:_MAX_WORKLOADS]:
             try:
@@ -206,4 +217,4 @@ class CanaryEvents:
                 document = _workload_event(secret, canary, workload, uid, utc_now())
                 self._api.create(kube_paths.EVENTS.within(workload.namespace), document)
             except ForbiddenError as error:  # as in a terminating namespace
-                log.warning("%s: cannot record the Event for its canary: %s", secret, error)
+                log.warning("%s: cannot record the Event for its canary: %s", secret.name, error)

@@ -7,6 +7,7 @@ from raftsafe.control.injector.patch import INJECTED
 from raftsafe.control.injector.restart import WORKLOADS
 from raftsafe.kube.api import NAMES_ONLY, Api
 from raftsafe.model.api.answers import Canary
+from raftsafe.model.canaries import Step, Way
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.workload import workload_of
 
@@ -20,16 +21,22 @@ class Workload:
     name: str
 
 
+def begun(canary: Canary) -> list[str]:
+    """Return the workloads (namespace/Kind/name) whose turn has come, or that have an obstacle."""
+    plan = canary.first_pods
+    return [first.workload for first in plan if first.way != Way.NONE and (first.step != Step.QUEUED or first.obstacle)]
+
+
 def trying(api: Api, canary: Canary, served: Container[str]) -> Iterator[Workload]:
-    """Yield the workloads that the canary's present step names: directly, by a pod or by their service account."""
-    for first in canary.first_pods:
-        kind, _, name = first.workload.removeprefix(f"{first.namespace}/").partition("/")
-        if kind in WORKLOADS and first.namespace in served:
-            yield Workload(first.namespace, kind, name)
-    for subject, selector in ((canary.pod, kube_paths.by_name), (canary.restarting, kube_paths.by_account)):
-        namespace, _, name = subject.partition("/")
-        if name and namespace in served:
-            yield from _owners(api, namespace, selector(name))
+    """Yield the workloads whose turn has come. A canary without a plan, such as an undone one, names only a pod."""
+    for workload in begun(canary):
+        namespace, _, kind_and_name = workload.partition("/")
+        kind, _, name = kind_and_name.partition("/")
+        if kind in WORKLOADS and namespace in served:
+            yield Workload(namespace, kind, name)
+    namespace, _, pod = canary.pod.partition("/")
+    if pod and namespace in served and not canary.first_pods:
+        yield from _owners(api, namespace, kube_paths.by_name(pod))
 
 
 def _owners(api: Api, namespace: str, selector: str) -> Iterator[Workload]:

@@ -23,11 +23,10 @@ from msgspec import UNSET, structs
 
 from raftsafe.client import accounts, appliers, attributes, rotations
 from raftsafe.client.advice import input_notes, note, setting_notes
-from raftsafe.client.canaries import describe_canary, describe_decision
 from raftsafe.control.controller.safesecrets import always_canary, ownership
 from raftsafe.control.controller.safesecrets.ownership import ADOPTED_VERSION, REPLACED_VERSION, VERSION_BEFORE
 from raftsafe.model import durations, patterns
-from raftsafe.model.api.answers import Canary, Secret, Version
+from raftsafe.model.api.answers import Secret, Version
 from raftsafe.model.api.requests import Declared
 from raftsafe.model.attributes import KEPT, NONE, merge
 from raftsafe.model.errors import Rejected
@@ -51,6 +50,8 @@ FAILED_MARKS: Final = frozenset({"undone", "superseded"})
 """The marks of a version that did not pass its canary."""
 TRYING: Final = "Canary"
 PAUSED: Final = "CanaryPaused"
+BLOCKED: Final = "CanaryBlocked"
+WAITS: Final = "WaitsForRotation"
 UNDONE: Final = "CanaryUndone"
 STORED: Final = "Stored"
 REFUSED: Final = "ApplierRefused"
@@ -156,7 +157,7 @@ def decide(resource: Resource, stored: Secret | None, marks: Marks = None, match
         if not ownership.has_first_write_settled(resource, stored, matches_spec):
             return RemoveFinalizer()  # the secret may be somebody else's
         return Delete()
-    # Nothing is written while the resource's version is on trial. `trial_status` follows its canary.
+    # Nothing is written while the resource's version is on trial. trial.py follows its canary.
     if on_trial(resource):
         return None
     if version := _unrecorded_failed_version(resource, stored, marks):
@@ -347,8 +348,8 @@ def applied_status(resource: Resource, version: int, now: str, stored: Secret | 
     # A rotation created this version.
     rotated = "generate" in resource["spec"] and version_before_pending_put(resource) == version
     if (rotated or not _has_canary(resource, stored)) and not same_trial:
-        return _stored_status(resource, version, now) | recorded
-    status = _with_ready_condition(resource, None, TRYING, f"version {version} is in a canary", now)
+        return stored_status(resource, version, now) | recorded
+    status = with_ready_condition(resource, None, TRYING, f"version {version} is in a canary", now)
     return status | recorded | {TRIED_GENERATION: resource["metadata"]["generation"], "delivered": ""}
 
 
@@ -357,50 +358,15 @@ def _is_write_on_trial(stored: Secret | None, version: int) -> bool:
     return canary is not None and canary.version == version and not canary.is_rotation
 
 
-def trial_status(resource: Resource, stored: Secret | None, now: str, marks: Marks = None) -> dict[str, Any]:
-    """Return the status of a resource that is on trial: passed, still running, or undone. A version that was replaced
-    or deleted during its canary counts as undone.
-    """
-    version = resource["status"]["version"]
-    canary = None if stored is None else stored.canary
-    own_canary = canary if canary is not None and canary.version == version else None
-    # The status already says that it was undone, which is final until the spec changes.
-    if ready_condition(resource["status"]).get("reason") == UNDONE:
-        return dict(resource["status"])
-    if stored is not None and own_canary is None:
-        # The version has no canary any more. Its mark is "" if it passed, and None if the history is not available.
-        mark = ("untried" if stored.untried else "") if stored.version == version else (marks or {}).get(version)
-        if mark is not None and mark not in FAILED_MARKS:  # it passed, even if the secret has changed since
-            return _stored_status(resource, version, now, mark == "untried")
-    if stored is not None and own_canary is not None and own_canary.state == "running" and not stored.deleted:
-        reason = PAUSED if own_canary.is_paused else TRYING
-        return _with_ready_condition(resource, None, reason, _describe_running(resource, own_canary), now)
-    outcome = f"version {version} was replaced or deleted during its canary"
-    if own_canary is not None and own_canary.state == "undone":
-        outcome = describe_canary(own_canary, resource["metadata"]["namespace"])
-    return _with_ready_condition(
-        resource, False, UNDONE, f"{outcome}; it is not written again until the spec changes", now
-    )
-
-
-def _describe_running(resource: Resource, canary: Canary) -> str:
-    """Describe a canary for somebody whose deployment waits for it."""
-    name = name_of(resource)
-    progress = describe_canary(canary, resource["metadata"]["namespace"])
-    if canary.is_paused:
-        tools = "a tool that waits for Ready cannot end the pause, so run Helm without --wait"
-        return f"{progress}; {describe_decision(name)}; {tools}"
-    tools = "a canary can outlast the timeout of Helm or Flux, so set that to 15m"
-    return f"{progress}; `safe rollout status {name} --wait` follows it; {tools}"
-
-
-def _stored_status(resource: Resource, version: int, now: str, is_untried: bool = False) -> dict[str, Any]:
-    """Return the Ready status for a version that is in the store, and end any trial."""
+def stored_status(
+    resource: Resource, version: int, now: str, is_untried: bool = False, gaps: Iterable[str] = ()
+) -> dict[str, Any]:
+    """Return the Ready status for a version that is in the store, and end any trial. `gaps` are further warnings."""
     message = f"version {version} is in the store" + (
         ", without a canary: no pod tested it first" if is_untried else ""
     )
-    message += "".join(f"; warning: {warning}" for warning in warnings(resource, now).values())
-    status = _with_ready_condition(resource, True, STORED, message, now)
+    message += "".join(f"; warning: {warning}" for warning in (*warnings(resource, now).values(), *gaps))
+    status = with_ready_condition(resource, True, STORED, message, now)
     status = ownership.without(status, VERSION_BEFORE)  # from now on, the resource manages the secret
     return status | {TRIED_GENERATION: 0} if TRIED_GENERATION in status else status
 
@@ -413,8 +379,8 @@ def with_refusal(resource: Resource, status: Mapping[str, Any], refusal: str, no
     reason = ready_condition(status).get("reason")
     resource = {**resource, "status": status}
     if refusal and reason in (STORED, REFUSED):
-        return _with_ready_condition(resource, False, REFUSED, refusal, now)
-    return _stored_status(resource, status["version"], now) if reason == REFUSED else dict(status)
+        return with_ready_condition(resource, False, REFUSED, refusal, now)
+    return stored_status(resource, status["version"], now) if reason == REFUSED else dict(status)
 
 
 def warnings(resource: Resource, now: str) -> dict[str, str]:
@@ -464,9 +430,25 @@ def camel_case(code: str) -> str:
     return "".join(word.capitalize() for word in code.split("_"))
 
 
+def waiting_status(resource: Resource, now: str) -> dict[str, Any]:
+    """Return the status of a spec that the store takes only after the canary of a rotation. Nothing has failed."""
+    follow = f"`safe rollout status {name_of(resource)} --wait` follows it"
+    message = f"the spec is written when the canary of the secret's rotation has ended; {follow}"
+    return _as_unwritten(resource, with_ready_condition(resource, None, WAITS, message, now))
+
+
 def failed_status(resource: Resource, reason: str, message: str, now: str) -> dict[str, Any]:
     """Return the status after the spec was rejected. It keeps the last applied version, which remains in effect."""
-    status = _with_ready_condition(resource, False, reason, message, now)
+    return _as_unwritten(resource, with_ready_condition(resource, False, reason, message, now))
+
+
+def was_refused(resource: Resource) -> bool:
+    """Return whether the status says that the store has not taken this generation of the spec."""
+    ready = current_condition(resource)
+    return ready.get("status") == "False" or ready.get("reason") == WAITS
+
+
+def _as_unwritten(resource: Resource, status: dict[str, Any]) -> dict[str, Any]:
     if ownership.has_written(resource) or is_being_deleted(resource):
         return status
     # The first write was refused, so deleting the resource must leave the secret alone.
@@ -480,7 +462,7 @@ def delivered_status(resource: Resource, current: int, total: int) -> dict[str, 
     return None if status.get("delivered") == text else status | {"delivered": text}
 
 
-def _with_ready_condition(
+def with_ready_condition(
     resource: Resource, is_ready: bool | None, reason: str, message: str, now: str
 ) -> dict[str, Any]:
     """Return the status with a new Ready condition and no pending put. `is_ready` None means Unknown, and `now` is in

@@ -12,7 +12,6 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from raftsafe.client.advice.write import Write
-from raftsafe.client.canaries import describe_untried
 from raftsafe.client.errors import UNAVAILABLE, ClientError, Tolerating
 from raftsafe.client.rollouts import census
 from raftsafe.client.rollouts.gather_census import PodLookup
@@ -25,6 +24,7 @@ from raftsafe.control.controller.safesecrets import (
     reconcile,
     spec_events,
     stalled,
+    trial,
     write_events,
 )
 from raftsafe.control.controller.safesecrets.canary_events import untried_event
@@ -49,7 +49,7 @@ from raftsafe.kube.errors import ForbiddenError
 from raftsafe.kube.objects import write_event
 from raftsafe.kube.pod_summary import pick
 from raftsafe.model.api import requests, routes
-from raftsafe.model.api.answers import Secret, Version
+from raftsafe.model.api.answers import Canary, CanaryVerdict, Secret, Version
 from raftsafe.model.errors import LEVEL_TOO_LOW
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.documents import MutableDocument
@@ -96,6 +96,8 @@ class SecretReconciler:
         # Asks the API server about the pods that the store's nodes cannot account for.
         self._pods = PodLookup(api.items, namespace)
         self._write_events = write_events.WriteEvents(api, store, namespace)
+        # For each running canary: what its warnings depend on, and the warnings. Finding them asks every store node.
+        self._gaps: dict[str, tuple[object, list[str]]] = {}
 
     def reconcile(self, name: str) -> float | None:
         """Reconcile one SafeSecret. Return the seconds until its next reconciliation, or None if it no longer exists.
@@ -104,6 +106,7 @@ class SecretReconciler:
         for _ in range(MAX_STEPS):
             resource = self._api.get(path_of(name))
             if resource is None:
+                self._gaps.pop(name, None)
                 return None
             stored = None
             try:
@@ -122,7 +125,8 @@ class SecretReconciler:
                 marks = {version.version: version.mark for version in history} or None
                 action = reconcile.decide(resource, stored, marks, self._may_have_written(resource))
                 if action is None and reconcile.on_trial(resource):
-                    return self._report_canary(resource, stored, marks)
+                    verdict = trial.verdict_of(resource["status"]["version"], stored, history)
+                    return self._report_canary(resource, stored, marks, verdict)
                 if action is None:
                     return self._report_delivery(resource, stored)
                 if isinstance(action, Apply):
@@ -145,8 +149,7 @@ class SecretReconciler:
         """
         status = reconcile.pending_status(resource, stored) or resource.get("status") or {}
         status = status | ownership.first_write_notes(resource, stored)
-        was_refused = reconcile.current_condition(resource).get("status") == "False"
-        if was_refused and status != resource.get("status"):
+        if reconcile.was_refused(resource) and status != resource.get("status"):
             # This dry run raises if the store still refuses the spec. Announcing and withdrawing the write would change
             # the status twice, and each change starts the next reconciliation at once.
             self._store.predict(body)
@@ -262,6 +265,12 @@ class SecretReconciler:
         if error.exit_code == UNAVAILABLE and not is_lasting:
             log.warning("the store is unavailable: %s", error.message)
             return POLL_SECONDS
+        canary = stored.canary if stored is not None else None
+        # The write cannot join that canary. Each attempt is audited, and the canary's end queues the next one anyway.
+        is_behind_canary = error.code == "conflict" and canary is not None and canary.state == "running"
+        if is_behind_canary and canary and canary.is_rotation and not reconcile.is_being_deleted(resource):
+            self._write_status(resource, reconcile.waiting_status(resource, self._now()))
+            return BLOCKED_RETRY_SECONDS
         text = f"{error.message}. {error.hint}" if error.hint else error.message
         reason = reconcile.camel_case(error.code) or "Refused"
         status = reconcile.failed_status(resource, reason, text, self._now())
@@ -276,9 +285,7 @@ class SecretReconciler:
                 f"{RETAIN_HINT.format_map(metadata)}"
             )
             self._warn(metadata, "DeletionRefused", text)
-        if error.code == "conflict" and stored and stored.canary and stored.canary.state == "running":
-            return POLL_SECONDS  # the write cannot join that canary, and a pipeline may be waiting for it
-        return BLOCKED_RETRY_SECONDS if is_lasting else RESYNC_SECONDS
+        return BLOCKED_RETRY_SECONDS if is_lasting or is_behind_canary else RESYNC_SECONDS
 
     def _warn(self, metadata: MutableDocument, reason: str, text: str) -> None:
         """Log a warning and record it as an Event on the resource. Repetitions of a reason update one Event."""
@@ -291,36 +298,43 @@ class SecretReconciler:
         except ForbiddenError as error:  # a terminating namespace accepts no Events, but the condition is set
             log.warning("%s/%s: cannot record an Event: %s", namespace, name, error)
 
-    def _report_canary(self, resource: MutableDocument, stored: Secret | None, marks: Marks) -> float:
+    def _report_canary(
+        self, resource: MutableDocument, stored: Secret | None, marks: Marks, verdict: CanaryVerdict | None
+    ) -> float:
         """Report the progress of the canary, which the store's nodes drive. Return the seconds until the next check."""
-        status = reconcile.trial_status(resource, stored, self._now(), marks)
+        status = trial.trial_status(resource, stored, self._now(), marks, verdict)
         if stored is not None and not stored.deleted and stored.version > 1:
-            status = self._with_gaps(resource, status)
+            status = self._with_warnings(resource, status, stored)
         self._report_progress(resource, status, stored)
         if stored is not None and stored.untried and stored.version == status["version"]:
-            name = reconcile.name_of(resource)
-            uid = resource["metadata"].get("uid") or ""
-            log.warning("%s: %s", name, describe_untried(stored.version, bool(stored.no_canary)))
+            event = untried_event(stored, resource["metadata"].get("uid") or "", self._now())
+            log.warning("%s", event["message"])
             try:
-                write_event(self._api, untried_event(name, stored.version, uid, self._now(), bool(stored.no_canary)))
+                write_event(self._api, event)
             except ForbiddenError as error:  # the condition reports it too
-                log.warning("%s: cannot record an Event: %s", name, error)
+                log.warning("%s: cannot record an Event: %s", stored.name, error)
         is_undone = reconcile.ready_condition(status)["reason"] == reconcile.UNDONE
         # An undone canary is final, unless the applier has yet to confirm a version.
         return RESYNC_SECONDS if is_undone and not (stored and stored.applying) else POLL_SECONDS
 
-    def _with_gaps(self, resource: MutableDocument, status: dict[str, Any]) -> dict[str, Any]:
-        """Add to the Ready condition how a wrong value could pass. The store is asked once for each step."""
+    def _with_warnings(self, resource: MutableDocument, status: dict[str, Any], stored: Secret) -> dict[str, Any]:
+        """Add to the Ready condition how a wrong value could pass, or why a right one may have been undone."""
         ready, *others = status["conditions"]
-        if reconcile.ready_condition(status)["reason"] == reconcile.UNDONE:
-            return self._with_failing_checks(resource, status)
-        message = reconcile.ready_condition(resource["status"]).get("message", "")
-        # The status is the only record of the step that was last reported, possibly by another replica or release.
-        reported_step, _, _ = message.partition(WARNING)
-        if reported_step != ready["message"]:
-            message = WARNING.join([ready["message"], *self._store.canary_gaps(reconcile.name_of(resource))])
-        message = textwrap.shorten(message, reconcile.MAX_MESSAGE_CHARS)
-        return status | {"conditions": [ready | {"message": message}, *others]}
+        if ready["status"] == "Unknown" and stored.canary is not None:
+            message = WARNING.join([ready["message"], *self._gaps_of(stored.name, stored.canary)])
+            message = textwrap.shorten(message, reconcile.MAX_MESSAGE_CHARS)
+            return status | {"conditions": [ready | {"message": message}, *others]}
+        self._gaps.pop(stored.name, None)
+        return self._with_failing_checks(resource, status) if ready["reason"] == reconcile.UNDONE else status
+
+    def _gaps_of(self, name: str, canary: Canary) -> list[str]:
+        """Return the warnings about a running canary. The store is asked again only if its plan has changed."""
+        if not canary.is_planned:
+            return []
+        key = canary.version, [(first.workload, first.evidence, first.obstacle) for first in canary.first_pods]
+        if name not in self._gaps or self._gaps[name][0] != key:
+            self._gaps[name] = key, self._store.canary_gaps(name)
+        return self._gaps[name][1]
 
     def _with_failing_checks(self, resource: MutableDocument, status: dict[str, Any]) -> dict[str, Any]:
         """Add to the report of an undo that the value may not be its cause. That report is written only once."""

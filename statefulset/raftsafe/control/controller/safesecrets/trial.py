@@ -1,0 +1,82 @@
+"""Builds the status of a SafeSecret whose values are in a canary, or were in one. Pure.
+
+The store's *verdict* says how a canary has ended. A version that release 0.11.0 has passed has none, so the marks of
+the history decide then. reconcile.py explains the other terms.
+"""
+
+from collections.abc import Iterable
+from typing import Any
+
+from raftsafe.client.canaries import describe_canary, describe_decision, describe_skipped
+from raftsafe.control.controller.safesecrets.reconcile import (
+    BLOCKED,
+    FAILED_MARKS,
+    PAUSED,
+    TRYING,
+    UNDONE,
+    Marks,
+    Resource,
+    name_of,
+    ready_condition,
+    stored_status,
+    with_ready_condition,
+)
+from raftsafe.model.api.answers import Canary, CanaryVerdict, Secret, Version
+
+
+def verdict_of(version: int, stored: Secret | None, history: Iterable[Version]) -> CanaryVerdict | None:
+    """Return how the canary of a version has ended, or None if the store does not say."""
+    verdicts = (stored.verdict if stored else None, *(entry.verdict for entry in history))
+    return next((verdict for verdict in verdicts if verdict and verdict.version == version), None)
+
+
+def trial_status(
+    resource: Resource, stored: Secret | None, now: str, marks: Marks = None, verdict: CanaryVerdict | None = None
+) -> dict[str, Any]:
+    """Return the status of a resource that is on trial: passed, still running, or undone. A version that was replaced
+    or deleted during its canary counts as undone. `verdict` is that of the resource's version.
+    """
+    version = resource["status"]["version"]
+    namespace = resource["metadata"]["namespace"]
+    canary = None if stored is None else stored.canary
+    own_canary = canary if canary is not None and canary.version == version else None
+    # The status already says that it was undone, which is final until the spec changes.
+    if ready_condition(resource["status"]).get("reason") == UNDONE:
+        return dict(resource["status"])
+    if verdict is not None and verdict.outcome != "undone":  # that holds even if the secret has changed since
+        gaps = describe_skipped(verdict.gaps, namespace)
+        return stored_status(resource, version, now, verdict.outcome == "untried", gaps)
+    if stored is not None and own_canary is None and verdict is None:
+        # The version has no canary any more. Its mark is "" if it passed, and None if the history is not available.
+        mark = ("untried" if stored.untried else "") if stored.version == version else (marks or {}).get(version)
+        if mark is not None and mark not in FAILED_MARKS:
+            return stored_status(resource, version, now, mark == "untried")
+    if stored is not None and own_canary is not None and own_canary.state == "running" and not stored.deleted:
+        reason = BLOCKED if own_canary.is_blocked else PAUSED if own_canary.is_paused else TRYING
+        return with_ready_condition(resource, None, reason, _describe_running(resource, own_canary), now)
+    outcome = f"version {version} was replaced or deleted during its canary"
+    if own_canary is not None and own_canary.state == "undone":
+        outcome = describe_canary(own_canary, namespace, verdict=verdict)
+    return with_ready_condition(
+        resource, False, UNDONE, f"{outcome}; it is not written again until the spec changes", now
+    )
+
+
+def describe_way_out(name: str) -> str:
+    """Name the two commands that end a blocked canary."""
+    return f"to give it to all pods untested: `safe rollout promote {name}`; to go back: `safe rollout undo {name}`"
+
+
+def _describe_running(resource: Resource, canary: Canary) -> str:
+    """Describe a canary for somebody whose deployment waits for it."""
+    name = name_of(resource)
+    progress = describe_canary(canary, resource["metadata"]["namespace"])
+    if canary.is_blocked:
+        return f"{progress}; {describe_way_out(name)}"
+    if canary.is_paused:
+        tools = "a tool that waits for Ready cannot end the pause, so run Helm without --wait"
+        return f"{progress}; {describe_decision(name)}; {tools}"
+    if canary.behind:
+        return f"{progress}; it goes on by itself when that one has ended; to go back: `safe rollout undo {name}`"
+    tools = "a canary can outlast the timeout of Helm or Flux, so set that to 15m"
+    return f"{progress}; `safe rollout status {name} --wait` follows it; {tools}"
