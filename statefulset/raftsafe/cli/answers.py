@@ -19,8 +19,6 @@ if TYPE_CHECKING:
     from raftsafe.client.http import Client
     from raftsafe.client.retries import Failure
 
-CANARY_WAVES = "one pod gets it first, then a quarter, then all"
-"""How a canary proceeds, for messages."""
 NO_QUORUM_HINT = "nothing was changed; this works again when a majority of nodes is back"
 """The hint for a failed read that precedes a write."""
 

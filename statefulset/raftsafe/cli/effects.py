@@ -16,8 +16,6 @@ from raftsafe.terminal import output
 
 _CANARY_MESSAGES: Final = {
     "continued": "the canary of {name} continues",
-    "joined": "this change has joined the canary of {name}: its values are on trial, and are lost if the canary is "
-    "undone; follow it: safe rollout status {name} --wait",
     "cancelled": "the canary of {name} is cancelled, and version {version} is discarded",
     "paused": "the canary of {name} is paused until the secret is undeleted",
 }

@@ -1,14 +1,30 @@
-"""Words the columns AUTHOR, CHANGES and FIELDS of `safe history`."""
+"""Words the columns AUTHOR, CHANGES and FIELDS of `safe history`, and the verdict in STATE."""
 
 from collections.abc import Sequence
 from typing import Final
 
 from raftsafe.model.api.answers import HIDDEN, Author, Version
+from raftsafe.model.canaries import Cause, Waiver
 from raftsafe.terminal import output
 
 UNKNOWN: Final = "-"
 _MAX_NAMED: Final = 4
 """More fields than this are counted. --json names them all."""
+_BRIEF_REASONS: Final[dict[str, str]] = {
+    Cause.CHECK_FAILED: "check failed",
+    Cause.CRASHED: "crashed",
+    Cause.NEVER_READY: "never Ready",
+    Cause.LOST_READINESS: "lost readiness",
+    Cause.PODS_VANISH: "pods vanished",
+    Cause.PARTNER: "with another secret",
+    Cause.DEFECT: "unusable",
+    Cause.REPLACED: "replaced",
+    Cause.USER: "by a user",
+    Waiver.PROMOTED: "promoted",
+    Waiver.RESUMED: "resumed",
+    Waiver.NO_CANARY: "--no-canary",
+    Waiver.NO_READER: "no reader",
+}
 
 
 def describe_author(version: Version) -> str:
@@ -72,3 +88,14 @@ def describe_fields(version: Version) -> str:
         return ", ".join(f"{field.name} ({output.size(field.size)})" for field in version.fields)
     total_bytes = sum(field.size for field in version.fields)
     return f"{len(version.fields)} fields ({output.size(total_bytes)})"
+
+
+def describe_verdict(version: Version) -> str:
+    """Say in a few words how the canary of a version has ended; "" if it had none. --json has the details."""
+    verdict = version.verdict
+    if not verdict:
+        return ""
+    if verdict.outcome == "passed" and verdict.gaps:
+        return "passed in part"
+    reason = _BRIEF_REASONS.get(verdict.cause or verdict.waiver)
+    return f"{verdict.outcome} ({reason})" if reason else verdict.outcome

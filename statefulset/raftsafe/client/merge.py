@@ -22,7 +22,9 @@ from raftsafe.model.api.answers import (
     HIDDEN,
     Applying,
     Canary,
+    CanaryVerdict,
     CanaryWorkload,
+    FirstPod,
     LostMember,
     Pause,
     Pod,
@@ -150,7 +152,7 @@ class Rollout:
     init_pods: Sequence[Standing] = ()
     """The pods with only an init container. The store cannot tell whether they are still running."""
     untried: bool = False
-    """Whether the version was put as a canary, but went to all pods because none could try it."""
+    """Whether the version went to all pods without the canary that it should have had."""
     stale: bool = False
     """Whether every node that responded is stale."""
     accounted: bool = False
@@ -161,8 +163,8 @@ class Rollout:
     """The absent members whose last pod list is known. Those pods are included in `pods` until they reconnect."""
     away: Mapping[Key, str] = field(default_factory=dict)
     """The NotReady Kubernetes node of each disconnected pod that is on one. Such a pod is *stranded*."""
-    waiting: Sequence[CanaryWorkload] = ()
-    """The workloads that the running canary waits for."""
+    verdict: CanaryVerdict | None = None
+    """How the canary of the newest version has ended, or that of the undone version which it replaces."""
     skipped: Sequence[CanaryWorkload] = ()
     """The workloads that the canary of this version has left out."""
     applying: Applying | None = None
@@ -173,10 +175,6 @@ class Rollout:
     """Why each other pod that asks for a restart gets none, by namespace/name."""
     unlisted: str = ""
     """Why neither the store nor the user could list the running pods, so that a cut-off one may be missing."""
-    has_passed_a_stage: bool = False
-    """Whether a pod has tried the version of the running canary, and passed."""
-    passed_version: int = 0
-    """The last version whose canary is known to have passed, or 0."""
     unstarted: Sequence[str] = ()
     """The pods and workloads that are to use the secret, if none of them has started."""
     refused: Sequence[Standing] = ()
@@ -184,7 +182,7 @@ class Rollout:
     is_granted: bool = True
     """False if the secret is known to be granted to nobody."""
     pause: Pause | None = None
-    """The pods at which a paused canary has stopped; None unless the leader has reported them."""
+    """The pods at which a paused canary has stopped; None until it has a plan."""
     unproved: Sequence[str] = ()
     """After a canary has passed: a line for each way in which a wrong value could have passed it too."""
     restarting_workloads: Sequence[str] = ()
@@ -266,7 +264,18 @@ class Rollout:
     @property
     def blocking_pods(self) -> list[str]:
         """The pods that a StatefulSet waits for, in a canary or a restart, as namespace/name."""
-        return [*self.blocking, *(f"{each.namespace}/{pod}" for each in self.waiting for pod in each.blocking_pods)]
+        blocked = (first for first in self.first_pods if first.blocking_pod and first.namespace != HIDDEN)
+        return [*self.blocking, *(f"{first.namespace}/{first.blocking_pod.rpartition('/')[2]}" for first in blocked)]
+
+    @property
+    def first_pods(self) -> Sequence[FirstPod]:
+        """The plan of the running canary; empty until the leader has stored it."""
+        return self.canary.first_pods if self.canary is not None and self.tried and self.canary.is_planned else ()
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether the canary cannot prove the version, and waits for a user. A pause does that in any case."""
+        return self.canary is not None and self.tried and self.canary.is_blocked and not self.is_paused
 
     @property
     def tried(self) -> bool:
@@ -315,7 +324,6 @@ class Rollout:
             "pods": [pod_json(pod, self.stranded_on(pod)) for pod in self.pods],
             "init_pods": [to_json(pod) for pod in self.init_pods],
             "untried": self.untried,
-            "waiting": [to_json(workload) for workload in self.waiting],
             "skipped": [to_json(workload) for workload in self.skipped],
             "unproved": self.unproved,
             "restarting": self.restarting,
@@ -327,6 +335,7 @@ class Rollout:
             "unreachable": unreachable(self.failures),
             **({} if self.applying is None else {"applying": to_json(self.applying)}),
             **({} if self.canary is None else {"canary": to_json(self.canary)}),
+            **({} if self.verdict is None else {"verdict": to_json(self.verdict)}),
             **({} if self.pause is None else {"pause": to_json(self.pause)}),
         }
 
@@ -349,7 +358,6 @@ def rollout(answers: Sequence[NodeRollout], failures: Sequence[Failure] = ()) ->
     pods = [*_marked_if_behind(answers, newest), *(pod for pod in orphans if not pod.init)]
     init_pods = [pod for answer in answers for pod in answer.init_pods]
     init_pods += [amended(pod, version=0) for pod in orphans if pod.init]  # 0: the version that it read is unknown
-    leader = _leader(answers, newest)
     return Rollout(
         name=answers[0].name,
         version=newest.version,
@@ -361,19 +369,12 @@ def rollout(answers: Sequence[NodeRollout], failures: Sequence[Failure] = ()) ->
         untried=newest.untried,
         no_canary=bool(newest.no_canary),
         applying=newest.applying or None,
-        waiting=leader.waiting,
+        verdict=newest.verdict or None,
         skipped=newest.skipped,
         stale=all(answer.stale for answer in answers),
         listed=sorted(last_pod_lists),
-        has_passed_a_stage=newest.has_passed_a_stage,
-        passed_version=max(answer.passed_version for answer in answers),
-        pause=leader.pause or None,
+        pause=newest.pause or None,
     )
-
-
-def _leader(answers: Sequence[NodeRollout], newest: NodeRollout) -> NodeRollout:
-    """Return the response that says what the canary waits for, and at which pods it is paused, or else the newest."""
-    return next((each for each in answers if (each.waiting or each.pause) and each.canary == newest.canary), newest)
 
 
 def _marked_if_behind(answers: Sequence[NodeRollout], newest: NodeRollout) -> Iterator[Standing]:

@@ -14,6 +14,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
+from raftsafe.client.canaries import describe_canary
 from raftsafe.dev.harness import DevCluster
 from raftsafe.model.api import routes
 from raftsafe.model.api.answers import Secret, Sidecar
@@ -155,9 +156,9 @@ def describe_health(report: Sidecar | None, secrets: Sequence[Secret]) -> str:
     if (report.told or 0) < report.index:
         return "being checked"
     failed_with = [
-        f"{shorten(record.name)}@{record.canary.version}"
+        f"{shorten(record.name)}@{record.verdict.version}"
         for record in secrets
-        if record.canary and record.canary.why.startswith(f"{report.namespace}/{report.pod}: ")
+        if record.canary and record.verdict and record.verdict.pod == f"{report.namespace}/{report.pod}"
     ]
     return f"healthy again; FAILED with {', '.join(failed_with)}" if failed_with else "healthy"
 
@@ -170,7 +171,11 @@ def describe_version(record: Secret) -> str:
         return str(record.version)
     if record.canary.state == "undone":
         return f"{record.version} (the canary of {record.canary.version} was UNDONE)"
-    return f"{record.version} (canary, wave {record.canary.wave} of {record.canary.waves})"
+    if record.canary.is_paused:
+        return f"{record.version} (canary, paused)"
+    if record.canary.is_blocked:
+        return f"{record.version} (canary, BLOCKED)"
+    return f"{record.version} (canary, in {'all pods' if record.canary.is_released else 'its first pods'})"
 
 
 def shorten(text: str, width: int = MAX_NAME_LENGTH) -> str:
@@ -237,7 +242,7 @@ def changes(before: Snapshot | None, after: Snapshot) -> list[str]:
 def _undos(snapshot: Snapshot) -> list[str]:
     """Describe each canary that was undone, if its secret has not been written since."""
     return [
-        printable(f"{record.name}: the canary of version {record.canary.version} was undone: {record.canary.why}")
+        printable(f"{record.name}: {describe_canary(record.canary)}")
         for record in snapshot.secrets
         if record.canary and record.canary.state == "undone"
     ]

@@ -3,7 +3,6 @@
 from typing import Annotated, Final
 
 from raftsafe.model.api.answers import HIDDEN, Answer, doc, one_of
-from raftsafe.model.api.evidence import NoFirstPod, NotHeld
 from raftsafe.model.kube.cut_off import CAUSES
 lazy from raftsafe.model.field_changes import Reading
 
@@ -26,13 +25,9 @@ class Consumer(Answer, frozen=True, kw_only=True):
     may_restart: Annotated[bool, doc("false: it asks for restarts, but safe-control lacks the permission.")] = True
     not_replaced: Annotated[str, doc("Why a restart of its workload would keep it; empty if it would not.")] = ""
     started_with_value: Annotated[bool, doc("It was created after the newest version became that of all pods.")] = False
-    template_unready: Annotated[bool, doc("No pod with the same template is Ready.")] = False
     leaving: Annotated[bool, doc("It is terminating, or has completed.")] = False
     ready: Annotated[bool | None, doc("null if it has no status.")] = None
     probes_only_port: Annotated[bool, doc("Its readiness and startup probes only open a TCP connection.")] = False
-    no_first_pod: Annotated[
-        str, one_of("", *NoFirstPod, description="Why a canary would restart its workload without one pod going first.")
-    ] = NoFirstPod.LEVEL.value
     serviceaccount: Annotated[str, doc("The service account of the pod.")] = ""
     if_disconnected: Annotated[
         str, one_of("", *CAUSES, description="The cause if no node serves this pod; empty if it needs no connection.")
@@ -40,16 +35,17 @@ class Consumer(Answer, frozen=True, kw_only=True):
     named_fields: Annotated[tuple[str, ...], doc("The fields that it refers to by name.")] = ()
     gets_all_fields: Annotated[bool, doc("false: it is assumed to read only named_fields.")] = True
     unnamed: Annotated[bool, doc("It is in another namespace than the secret, and does not name it.")] = False
-    probe_seconds: Annotated[int, doc("How long its probes, or its replacement's, can take to show a wrong value.")] = 0
     pending: Annotated[bool, doc("Its application has not started, or it is a workload that lacks its pods.")] = False
     blocks_update: Annotated[bool, doc("It is not Ready, so its StatefulSet replaces no pod.")] = False
-    needs_min_ready: Annotated[
-        bool, doc("A longer minReadySeconds would keep old pods while a new one is observed.")
-    ] = False
-    holds: Annotated[bool, doc("Its `verify` check has `hold=yes`.")] = False
-    not_held: Annotated[str, one_of("", *NotHeld, description="Why that would not keep requests from failing.")] = ""
-    uses: Annotated[bool, doc("false: it gets the secret, but its variables name only others.")] = True
+    stops_all_pods: Annotated[bool, doc("An update of its workload stops all pods before a new one is Ready.")] = False
     lacks_check_port: Annotated[bool, doc("It has no check, because it does not declare the port in `verify`.")] = False
+
+    @property
+    def group(self) -> str:
+        """namespace/Kind/name of its workload, as a canary's plan names it."""
+        if self.kind == "Pod" and self.serviceaccount:
+            return f"{self.namespace}/ServiceAccount/{self.serviceaccount}"
+        return f"{self.namespace}/{self.kind}/{self.workload}"
 
     @property
     def reading(self) -> Reading:

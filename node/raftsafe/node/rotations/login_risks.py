@@ -12,7 +12,6 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
-from raftsafe.model.api.evidence import Gap, PodFacts, proof_of
 from raftsafe.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX
 from raftsafe.model.kube import pods
 from raftsafe.node.kube.census import Pod
@@ -40,16 +39,11 @@ def pods_at_risk(record: Record, users: Iterable[Pod]) -> list[str]:
 
 
 def _is_at_risk(record: Record, pod: Pod) -> bool:
-    """A health check is left out of the facts, because it also passes with the old login during the overlap."""
+    """A health check does not count, because it also passes with the old login during the overlap."""
     if pod.rereads or pod.account == record.attributes.applier or (pod.status is not None and pod.status.leaving):
         return False
-    facts = PodFacts(
-        notify=pod.notify_kind,
-        pinned=pod.restarts or record.name in pod.variables,
-        init=pods.mode_for(pod.sidecars, record.name) == "init",
-        kind=pod.kind,
-    )
-    return proof_of(facts).gap is Gap.FILE_ONLY
+    is_pinned = pod.restarts or record.name in pod.variables or pods.mode_for(pod.sidecars, record.name) == "init"
+    return pod.notify_kind == "none" and not (is_pinned or pod.is_job)
 
 
 def embedding_fields(

@@ -7,6 +7,7 @@ Service cannot be seen, and neither can a web server that also takes work from a
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from raftsafe.client.rollouts.plan import Remark
 from raftsafe.model.kube import labels, rolling_update
 from raftsafe.model.kube.documents import Document
 
@@ -16,27 +17,30 @@ _GKE_GROUPS: Final = "cloud.google.com/neg-status"
 """A Service has this annotation while a load balancer can address its pods directly."""
 _LATTICE_GATE_PREFIX: Final = "application-networking.k8s.aws/"
 _FAILS: Final = "can fail requests despite its hold"
-_OWN_CHECK: Final = (
-    "{fails}: {balancer} ignores readiness, and uses its own health check; point that at the path of "
-    "`raftsafe.io/verify` with {policy}, or put a proxy such as an Ingress controller in between"
+_OWN_CHECK: Final = "ignores readiness, and uses its own health check"
+_POINT_IT: Final = (
+    "point that at the path of `raftsafe.io/verify` with {}, or put a proxy such as an Ingress controller in between"
 )
-_GKE: Final = _OWN_CHECK.format(
-    fails=_FAILS, balancer="GKE's container-native load balancer", policy="a BackendConfig or a HealthCheckPolicy"
+_GKE: Final = Remark(
+    f"{_FAILS}: GKE's container-native load balancer {_OWN_CHECK}",
+    _POINT_IT.format("a BackendConfig or a HealthCheckPolicy"),
 )
-_LATTICE: Final = _OWN_CHECK.format(
-    fails=_FAILS, balancer="the load balancer of Amazon VPC Lattice", policy="a TargetGroupPolicy"
+_LATTICE: Final = Remark(
+    f"{_FAILS}: the load balancer of Amazon VPC Lattice {_OWN_CHECK}", _POINT_IT.format("a TargetGroupPolicy")
 )
-_NO_SERVICE: Final = (
-    "can fail requests or jobs despite its hold: no Service selects it, and a held pod still takes work from a queue; "
+_NO_SERVICE: Final = Remark(
+    "can fail requests or jobs despite its hold: no Service selects it, and a held pod still takes work from a queue",
     "let it take work only once its check has passed, or leave `raftsafe.io/verify` to a web server that shares the "
-    "secret"
+    "secret",
 )
-_HOST_PORT: Final = (
-    f"{_FAILS}: a held pod answers on its node's port; let clients and load balancers use a Service instead"
+_HOST_PORT: Final = Remark(
+    f"{_FAILS}: a held pod answers on its node's port", "let clients and load balancers use a Service instead"
 )
 
 
-def describe(pod: Document, kind: str, workload: Document | None, services: Sequence[Document] | None) -> Iterator[str]:
+def describe(
+    pod: Document, kind: str, workload: Document | None, services: Sequence[Document] | None
+) -> Iterator[Remark]:
     """Yield each warning about the workload of a pod that holds, as a sentence that lacks its subject.
 
     `services` are those of its namespace. They and the `workload` are None if the user may not read them.
@@ -57,18 +61,17 @@ def describe(pod: Document, kind: str, workload: Document | None, services: Sequ
         yield from _describe_service(service, kind, workload)
 
 
-def _describe_service(service: Document, kind: str, workload: Document | None) -> Iterator[str]:
+def _describe_service(service: Document, kind: str, workload: Document | None) -> Iterator[Remark]:
     name = f"the Service {service['metadata']['name']}"
     if service["spec"].get("publishNotReadyAddresses"):
-        yield (
-            f"{_FAILS}: {name} sends requests to pods that are not Ready; remove its `publishNotReadyAddresses`, or "
-            "let clients use another Service"
-        )
+        remedy = "remove its `publishNotReadyAddresses`, or let clients use another Service"
+        yield Remark(f"{_FAILS}: {name} sends requests to pods that are not Ready", remedy)
     if service["spec"].get("internalTrafficPolicy") == "Local" and not _keeps_pod_on_each_node(kind, workload):
         remedy = "set `internalTrafficPolicy: Cluster`"
         if kind == "DaemonSet":
             remedy += ", or give the rolling update `maxSurge: 1` and `maxUnavailable: 0`"
-        yield f"{_FAILS}: {name} uses only a client's own node, where the held pod can replace the only one; {remedy}"
+        problem = f"{name} uses only a client's own node, where the held pod can replace the only one"
+        yield Remark(f"{_FAILS}: {problem}", remedy)
 
 
 def _selects(service: Document, pod: Document) -> bool:

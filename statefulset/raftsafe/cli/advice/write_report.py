@@ -44,17 +44,14 @@ class Report:
     def __init__(self, client: Client, name: str = "") -> None:
         self._client = client
         self._users = cluster_notes.SecretUsers(client, name)
-        self.listings: dict[str, write_warnings.Listing | None] = {}
-        """The consumers of each secret whose fields have been checked, if they were listed."""
+        self._checked: set[str] = set()
+        """The secrets whose fields have been checked."""
 
-    def check_fields(
-        self, stored: Secret | None, sizes: Mapping[str, int | None], *, canary: bool, pause: bool
-    ) -> None:
+    def check_fields(self, stored: Secret | None, sizes: Mapping[str, int | None], *, canary: bool) -> None:
         """Warn of fields that no pod reads, once for each secret. A command that knows them can call this early."""
-        if stored is not None and stored.name not in self.listings:
-            self.listings[stored.name] = write_warnings.warn_of_fields(
-                self._client, stored, sizes, canary=canary, pause=pause
-            )
+        if stored is not None and stored.name not in self._checked:
+            self._checked.add(stored.name)
+            write_warnings.warn_of_fields(self._client, stored, sizes, canary=canary)
 
     def before(self, writes: Sequence[Write]) -> None:
         for write in writes:
@@ -66,7 +63,7 @@ class Report:
         for write in _in_time(checked, "whether pods read the fields of"):
             # A patch means to change each field that it names. A size of None says so, even if the size stays.
             sizes = dict.fromkeys(write.sizes) if write.is_patch else write.sizes
-            self.check_fields(write.stored, sizes, canary=write.has_canary, pause=write.request.pause)
+            self.check_fields(write.stored, sizes, canary=write.has_canary)
 
     def after(self, results: Sequence[tuple[Write, Answer]]) -> None:
         """Print the notes about these accepted writes."""

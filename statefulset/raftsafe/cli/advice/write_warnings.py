@@ -1,5 +1,4 @@
-"""Warns, before a value is written, that it will reach no application, as after a mistyped name of a field or secret,
-or that its canary will restart a whole workload.
+"""Warns, before a value is written, that it will reach no application, as after a mistyped name of a field or secret.
 
 These lookups never fail a command. They are skipped for a user who may not read the secret's metadata.
 
@@ -9,10 +8,8 @@ A new field that resembles no other gets no warning if a pod takes all fields, u
 import contextlib
 import functools
 import time
-from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
-
-from msgspec import UNSET
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Final
 
 from raftsafe.cli import options
 from raftsafe.client.advice import field_notes, unused_holds
@@ -25,12 +22,8 @@ from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers import Secret, Standing
 from raftsafe.model.api.answers_consumers import Consumers
 from raftsafe.model.api.requests import Declared
-from raftsafe.model.attributes import Attributes
 from raftsafe.terminal import output
-lazy from raftsafe.client.rollouts import (
-    evidence,  # slow to import
-    whole_restarts,  # slow to import
-)
+lazy from raftsafe.client.rollouts import evidence  # slow to import
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -42,28 +35,6 @@ _HOLD_SECONDS: Final = 1.5
 """How long a command waits for the nodes' pods. It is short, because each plain write waits for a node that is down."""
 _SIMILAR_SECRETS: Final = 1000
 """How many names of a namespace are searched for a near miss."""
-_LISTING_SECONDS: Final = 10.0
-"""How long listed consumers count as current. A prompt can delay the write for much longer."""
-
-
-class Listing(NamedTuple):
-    """The consumers of a secret before a write, which the notes after it need too."""
-
-    stored: Secret
-    consumers: Consumers
-    at: float
-    """In monotonic seconds."""
-
-
-def consumers_after(
-    listing: Listing | None, change: Attributes, grants: Sequence[str] | None = None
-) -> Consumers | None:
-    """Return the consumers after a write of these attributes and grants, or None if they must be listed again."""
-    if listing is None or listing.consumers.error or time.monotonic() > listing.at + _LISTING_SECONDS:
-        return None
-    keeps_grants = grants is None or set(grants) == set(listing.stored.grants)
-    keeps_applier = change.applier is UNSET or change.applier == listing.stored.applier
-    return listing.consumers if keeps_grants and keeps_applier else None
 
 
 def read_for_put(client: Client, name: str, *, canary: bool, if_version: int | None = None) -> Secret | None:
@@ -89,45 +60,17 @@ def _warn_of_new_secret(client: Client, name: str) -> None:
     output.note(f"warning: {name} does not exist, so this put creates it, and no pod tries it in a canary; {advice}")
 
 
-def warn_of_fields(
-    client: Client,
-    stored: Secret | None,
-    sizes: Mapping[str, int | None],
-    *,
-    canary: bool,
-    is_patch: bool = False,
-    pause: bool = False,
-) -> Listing | None:
-    """Warn of the fields that a write adds or changes, and that no pod reads. With a canary, also warn of workloads in
-    which no pod can go first. Return the consumers if they were listed.
+def warn_of_fields(client: Client, stored: Secret, sizes: Mapping[str, int | None], *, canary: bool) -> None:
+    """Warn of the fields that a write adds or changes, and that no pod reads.
 
-    `sizes` has the fields that it writes. One with its stored size may be unchanged, unless it is named in a patch.
+    `sizes` has the fields that it writes. One with its stored size may be unchanged, and None counts as a change.
     """
-    if stored is None or stored.deleted:
-        return None
-    if is_patch:
-        sizes = dict.fromkeys(sizes)  # a size of None counts as a change
+    if stored.deleted:
+        return
     changes = field_notes.maybe_unread(stored, sizes, canary=canary)
-    if not (changes.written or canary):
-        return None
-    consumers = _ask_consumers(client, stored)
-    output.note_each(field_notes.about_unread_fields(stored, changes, consumers, canary=canary))
-    if canary:
-        _warn_of_whole_restarts(stored.name, consumers, pause=pause)
-    return Listing(stored, consumers, time.monotonic())
-
-
-def warn_of_rotation(client: Client, name: str) -> Consumers | None:
-    """Warn of the workloads in which no pod can go first, if the secret's rotations have a canary.
-
-    Return its consumers if all were listed.
-    """
-    stored = read_for_put(client, name, canary=False)
-    if stored is None or not stored.tries_rotations:
-        return None
-    consumers = _ask_consumers(client, stored)
-    _warn_of_whole_restarts(name, consumers)
-    return None if consumers.error else consumers
+    if changes.written:
+        consumers = _ask_consumers(client, stored)
+        output.note_each(field_notes.about_unread_fields(stored, changes, consumers, canary=canary))
 
 
 def warn_of_bypassed_hold(client: Client, write: advised_write.Write, answer: advised_write.Answer) -> None:
@@ -166,13 +109,6 @@ def _ask_consumers(client: Client, stored: Secret) -> Consumers:
         return Consumers()
     ask = functools.partial(evidence.ask_consumers, client, stored.name)
     return _in_time(ask, Consumers(error="timed out"))
-
-
-def _warn_of_whole_restarts(name: str, consumers: Consumers, *, pause: bool = False) -> None:
-    for warning in whole_restarts.describe(consumers, pause=pause):
-        output.note(f"warning: {name}: {warning}")
-    if consumers.error:
-        output.note(f"warning: {name}: it is unknown whether one pod can go first in each workload: {consumers.error}")
 
 
 def _in_time[Result](call: Callable[[], Result], otherwise: Result) -> Result:

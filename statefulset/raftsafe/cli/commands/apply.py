@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from raftsafe.cli import answers, arguments, batches, blank_fields, effects, options, parsing, printing
-from raftsafe.cli.advice import write_warnings
 from raftsafe.cli.advice.write_report import Report, writes_of
 from raftsafe.client import attributes, old_store
 from raftsafe.client.advice.write import has_added_canary
@@ -153,7 +152,7 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
             outcome = batches.send(client, secret_batches)
             report.after(list(zip(writes, outcome.applied, strict=False)))  # after an error, the rest is not applied
             results = ((secret.name, secret.result, secret) for secret in outcome.applied)
-            _note_canaries(client, secrets, results, report.listings)
+            _note_canaries(client, secrets, results, is_dry_run=False)
     if not as_json:
         for secret in outcome.applied:
             effects.note(secret)
@@ -231,7 +230,8 @@ def _note_canaries(
     client: Client,
     secrets: list[Declared],
     results: Iterable[tuple[str, str, AppliedSecret | None]],
-    listings: Mapping[str, write_warnings.Listing | None],
+    *,
+    is_dry_run: bool,
 ) -> None:
     """Report which of the requested canaries start, and which are skipped for lack of an earlier value.
 
@@ -253,11 +253,7 @@ def _note_canaries(
     if skipped:
         answers.note_canary_skipped(output.few(skipped, MAX_NAMES_SHOWN))
     if started:
-        consumers = {
-            secret.name: write_warnings.consumers_after(listings.get(secret.name), secret, secret.grants)
-            for secret in secrets
-        }
-        canary_notes.note_applied(client, started, consumers)
+        canary_notes.note_applied(client, started, is_dry_run=is_dry_run)
 
 
 def _show_preview(
@@ -271,7 +267,7 @@ def _show_preview(
     expected = predicted or [_as_answer(entry) for entry in entries]
     report.after(list(zip(writes, expected, strict=True)))
     results = [(entry.name, entry.result, entry.predicted) for entry in entries]
-    _note_canaries(client, secrets, results, report.listings)
+    _note_canaries(client, secrets, results, is_dry_run=True)
     if as_json:
         output.say_json({"dry_run": True, "secrets": [entry.as_json() for entry in entries]})
         return

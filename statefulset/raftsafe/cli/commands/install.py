@@ -62,7 +62,6 @@ POLICY_PURPOSE: Final = {
     "raftsafe-orphan": "keeps the secret of a SafeSecret that is deleted with --cascade=orphan",
     "raftsafe-control-workloads": "lets safe-control change only the restart annotation of a pod template",
     "raftsafe-control-pods": "lets safe-control delete only injected pods and the store's members",
-    "raftsafe-control-evictions": "denies safe-control shortening the grace period of an eviction",
     "raftsafe-control-objects": "lets safe-control create only its own ConfigMaps, Secret and Lease",
     "raftsafe-control-webhooks": "denies safe-control widening its webhooks",
     "raftsafe-definition": "denies deleting the CRD while this store exists",
@@ -138,7 +137,7 @@ HELP_SECTIONS: Final = {
     "--restart-workloads",
     is_flag=True,
     help="Let safe-control restart workloads after a change, if their pods request it (raftsafe.io/notify: restart). "
-    "It can then also evict pods. Admission policies keep it from changing what a pod runs.",
+    "Admission policies keep it from changing what a pod runs.",
 )
 @click.option(
     "--vault-json",

@@ -89,16 +89,14 @@ def _will_be_tried(stored: Secret | None, change: Attributes, *, canary: bool, n
     return stored is not None and bool(change.over(stored).always_canary) and not no_canary
 
 
-def _note_canary(client: Client, report: Report, write: Write, answer: Written, *, with_plan: bool) -> None:
+def _note_canary(client: Client, name: str, answer: Written, *, with_plan: bool) -> None:
     """Report how the canary of a write proceeds, or that it was skipped because the secret was new or deleted."""
-    name = write.name
     if answer.nothing_to_try:
         output.note(f"note: no canary: the value of {name} is the same as before, so there is nothing to try")
     elif answer.untried:
         answers.note_canary_skipped(name)
     else:
-        consumers = write_warnings.consumers_after(report.listings.get(name), write.request, write.grants)
-        canary_notes.note_put(client, name, with_plan=with_plan, consumers=consumers, version=answer.version)
+        canary_notes.note_put(client, name, with_plan=with_plan, version=answer.version)
 
 
 @click.command("put", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
@@ -171,7 +169,7 @@ def put(
     named = _named_fields(sources)
     if named:  # warn before the prompt, where the user can still stop
         is_tried = _will_be_tried(read_once(), change, canary=canary, no_canary=no_canary)
-        report.check_fields(read_once(), named, canary=is_tried, pause=pause)
+        report.check_fields(read_once(), named, canary=is_tried)
     elif canary:
         read_once()  # it warns if the name is new
     values = FieldValues(Sources(**sources), in_store=attributes.rotates(change))
@@ -193,7 +191,7 @@ def put(
     report.after([(write, answer)])
     values.show(answer, f"{effects.describe_outcome(answer)} ({values.summary})", as_json)
     if write.is_tried(answer) and not answer.undone:
-        _note_canary(client, report, write, answer, with_plan=not as_json)
+        _note_canary(client, name, answer, with_plan=not as_json)
     if answer.version == 1 and not grants and not as_json:
         output.note(f"no workload gets it yet; next: safe grant {name} NAMESPACE/SERVICEACCOUNT")
 
@@ -231,7 +229,7 @@ def patch(
 
     Values come from the same sources as for `safe put`. Concurrent changes by others are not lost. Changing only the
     validity window creates no new version. With --rotate-every or --overlap, a field of --generate keeps the value
-    that it has until its first rotation.
+    that it has until its first rotation. While a canary tries another write, no field can be patched.
     """
     _check_canary_options(canary=canary, pause=pause, no_canary=no_canary)
     client = click.get_current_context().with_resource(options.client(timeout))
@@ -250,7 +248,7 @@ def patch(
         named = _named_fields(sources)
         if named:  # warn before the prompt, where the user can still stop
             is_tried = _will_be_tried(stored, change, canary=canary, no_canary=no_canary)
-            report.check_fields(stored, named, canary=is_tried, pause=pause)
+            report.check_fields(stored, named, canary=is_tried)
         values = FieldValues(Sources(**sources), in_store=in_store)
     if stored is not None and values is not None and in_store:
         kept_patterns = {field: pattern for field, pattern in stored.patterns.items() if field not in remove}
@@ -274,7 +272,8 @@ def patch(
         values.show(answer, text, as_json)
     else:
         answers.show(answer, as_json, text)
-    _note_patch_on_trial(client, report, write, answer, with_plan=not as_json)
+    if body.fields and write.is_tried(answer) and not answer.undone:
+        _note_canary(client, name, answer, with_plan=not as_json)
 
 
 def _keeps_all_values(stored: Secret, values: FieldValues, remove: Sequence[str]) -> bool:
@@ -290,13 +289,6 @@ def _read_for_patch(client: Client, name: str, *, in_store: bool, is_checked: bo
     if is_checked:
         return _read_if_visible(client, name)
     return write_warnings.read_for_put(client, name, canary=False)
-
-
-def _note_patch_on_trial(client: Client, report: Report, write: Write, answer: Written, *, with_plan: bool) -> None:
-    """Warn as a put does, if the patched fields are now on trial."""
-    has_joined = answer.in_progress and answer.in_progress.canary == "joined"
-    if write.request.fields and (write.is_tried(answer) or has_joined) and not answer.undone:
-        _note_canary(client, report, write, answer, with_plan=with_plan and not has_joined)
 
 
 def _named_fields(sources: dict[str, Any]) -> dict[str, None]:

@@ -1,6 +1,6 @@
 """`safe rollout`: show which pods have the newest version of a secret, and resume, promote or undo a canary.
 
-A *canary* gives a new version to a few pods first, in waves. A rollout is `tried` while its canary runs, `undone` if
+A *canary* gives a new version to a few pods first. A rollout is `tried` while its canary runs, `undone` if
 that was rolled back, and `untried` if it was skipped. The rollout waits for its `counted` pods.
 
 A `Standing` is the status of one pod. Its `reason` says why it is not up to date, and `well` whether its application is
@@ -30,14 +30,14 @@ from raftsafe.cli.rollouts.patience import DELIVERY_SECONDS, Patience
 from raftsafe.client import canaries
 from raftsafe.client.errors import CREDENTIALS_REFUSED, INTERRUPTED, REFUSED, UNAVAILABLE, ClientError, usage
 from raftsafe.model import shell
-from raftsafe.model.api import requests, routes
-from raftsafe.model.api.answers import Canary
+from raftsafe.model.api import queries, requests, routes
+from raftsafe.model.api.answers import Canary, CanaryVerdict
 from raftsafe.sidecar.wire import reasons
 from raftsafe.terminal import output, signals
 lazy from raftsafe.cli.rollouts import check as canary_check
-lazy from raftsafe.cli.rollouts import check_command, check_pods, check_results, declared, rotation
+lazy from raftsafe.cli.rollouts import check_command, check_pods, check_results, declared, outcome, rotation
 lazy from raftsafe.cli.rollouts.canary_story import CanaryStory
-lazy from raftsafe.cli.rollouts.undo import without_failed_pod
+lazy from raftsafe.cli.rollouts.undo import describe_cause, without_failed_pod
 lazy from raftsafe.client.merge import few_pods
 lazy from raftsafe.client.rollouts import evidence, gather_crashes, rollouts
 lazy from raftsafe.client.rollouts.obstacles import Obstacles
@@ -59,7 +59,6 @@ CENSUS_INTERVAL_SECONDS = 2.0
 UNDO_DELIVERY_SECONDS = 5.0
 """How long to wait for an undo to reach the connected pods, so that the result does not look like a second failure."""
 MAX_NAMES_SHOWN = status_lines.MAX_NAMES_SHOWN
-_NORMAL_START_SECONDS = 60.0
 _REQUEST_SECONDS = 10.0
 """The limit for one request, in a command whose --timeout limits a whole wait."""
 
@@ -148,7 +147,7 @@ def _watch_to_the_end(
 
 def _without_undo(progress: Rollout, reverted: Canary | None) -> Rollout:
     if reverted and progress.canary and progress.undone and progress.canary.version == reverted.version:
-        return dataclasses.replace(progress, canary=None)
+        return dataclasses.replace(progress, canary=None, verdict=None)
     return progress
 
 
@@ -173,15 +172,15 @@ def _is_undo_on_its_way(progress: Rollout) -> bool:
     return progress.undone and (any(recovering) or any(pod.reason == reasons.POD_BEHIND for pod in progress.counted))
 
 
-def _hint_at_pending_pod(progress: Rollout) -> None:
-    if progress.canary is not None and _waits_for_pending_pod(progress, progress.canary):
-        output.note(canaries.pending_hint(progress.name, progress.canary))
-
-
-def _waits_for_pending_pod(progress: Rollout, canary: Canary) -> bool:
-    """Return whether a new pod may be Pending for longer than a normal start takes."""
-    is_pending = not progress.waiting or any(workload.reason == "pending" for workload in progress.waiting)
-    return canary.is_replacing_pods and is_pending and time.time() - canary.since_ms / 1000 >= _NORMAL_START_SECONDS
+def _verdict_on(client: Client, progress: Rollout, followed: int) -> CanaryVerdict | None:
+    """Return the verdict on the `followed` version, or on the newest one if that is 0. Raises ClientError."""
+    version = followed or progress.version
+    if progress.verdict is not None and progress.verdict.version == version:
+        return progress.verdict
+    if version == progress.version:
+        return None
+    versions = client.get(routes.HISTORY, progress.name, queries.HistoryQuery(consistency="local")).data.versions
+    return next((each.verdict for each in versions if each.version == version and each.verdict), None)
 
 
 def _note_what_is_unknown(progress: Rollout, connection: Connection) -> None:
@@ -246,16 +245,21 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     unless the secret was written with `safe` since. It does not fail for an undone value that was then reverted there.
     After `safe rotate` with an overlap, it waits until the new value is current.
 
+    If the version has or had a canary, the last line begins with its outcome: passed, passed in part, untried, undone,
+    paused, not finished or ended. A canary that cannot prove the value is blocked until you remove the obstacle that
+    is named, or promote or undo the value.
+
     \b
     Exit codes:
       0  Every pod that is waited for has the version. This includes a
          secret that is granted to nobody or that no workload asks for,
-         and a canary that no pod could try.
+         and a value that was promoted or that no running pod reads.
       1  No pod gets the version: it has expired or is deleted, its canary
          was undone, or the only pods that ask for it are not granted it.
       3  Not all pods have it yet, a workload asks for it and no pod has it,
-         it waits for its applier or for a restart, its canary is paused,
-         the pods could not all be listed, or your credential has expired.
+         it waits for its applier or for a restart, its canary is paused
+         or blocked, the pods could not all be listed, or your credential has
+         expired.
     """
     story = CanaryStory()
     with _without_verdict_on_credentials(), options.client(_REQUEST_SECONDS) as client:
@@ -273,15 +277,15 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
                 if obstacle := declared.find_obstacle(client, name):
                     output.note(f"warning: {obstacle.message}")
                 progress = watch(client, name, deadline, story=story)
-        if not story.has_passed(progress):
-            progress = dataclasses.replace(progress, unproved=())
+        verdict = _verdict_on(client, progress, story.own_version)
         failures = gather_crashes.of_rollout(client, progress)
     if as_json:
         output.say_json(progress.as_json())
     else:
         shown = without_failed_pod(progress) if wait else progress
-        status_lines.print_rollout(shown, has_outcome=wait)
-        _hint_at_pending_pod(shown)
+        status_lines.print_rollout(shown, has_followed=wait)
+        if not wait:
+            status_lines.note_steps(shown)
         status_lines.note_what_is_awaited(shown)
         _note_what_is_unknown(progress, client.connection)
     if progress.unlisted:
@@ -290,11 +294,18 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     status_lines.warn_of_failing_applier(progress)
     status_lines.hint_at_holding_applier(progress)
     _warn_of_failures(progress, failures)
-    if (wait or progress.is_paused) and not as_json:
-        outcome = story.outcome(progress)
-        if outcome:
-            output.advise(outcome)  # never wrapped, because scripts read the first word of the last line
+    if not as_json:
+        _print_outcome(progress, story.own_version, verdict)
+    if outcome.is_superseded_undo(progress, verdict):
+        ctx.exit(REFUSED)
     _exit_unless_complete(ctx, name, progress)
+
+
+def _print_outcome(progress: Rollout, followed: int, verdict: CanaryVerdict | None) -> None:
+    if verdict is not None and outcome.is_superseded_undo(progress, verdict):
+        prose.say("\n".join(describe_cause(verdict)))
+    if line := outcome.describe(progress, followed, verdict):
+        output.advise(line)  # never wrapped, because scripts read the first word of the last line
 
 
 def _warn_of_failures(progress: Rollout, failures: Sequence[Failure | HungPods]) -> None:
@@ -349,7 +360,7 @@ def resume(
     as_json: bool,
     workloads: tuple[str, ...] = (),
 ) -> None:
-    """Let the canary of `safe put --canary --pause` continue with its usual stages.
+    """Let the canary of `safe put --canary --pause` continue with its usual steps.
 
     --check runs COMMAND on this machine for one pod of each workload, as soon as that pod uses the new value, with
     POD_NAMESPACE and POD_NAME in its environment. If every run succeeds, the canary continues, and the workloads that
@@ -432,7 +443,7 @@ def _show_nothing_to_check(name: str, version: int, why: str, as_json: bool) -> 
 @options.if_version_option
 @options.name_json_and_timeout
 def promote(name: str, if_version: int | None, as_json: bool, timeout: float) -> None:
-    """Finish `safe put --canary` early: all pods get the new version now, and the remaining waves are skipped.
+    """Finish `safe put --canary` early: all pods get the new version now, without proof that it works.
 
     Nothing rolls it back automatically afterwards. If it turns out to be wrong, use `safe rollback`.
     """

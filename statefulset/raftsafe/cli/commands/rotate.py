@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 import click
 
 from raftsafe.cli import answers, options, parsing
-from raftsafe.cli.advice import cluster_notes, rotation_warnings, write_warnings
+from raftsafe.cli.advice import cluster_notes, rotation_warnings
 from raftsafe.client.errors import ClientError, usage
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
@@ -89,7 +89,6 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
     if force and now:
         raise usage("--force and --now cannot be combined", "--now does not wait for any pod")
     with options.client(timeout) as client:
-        consumers = None if now or force else write_warnings.warn_of_rotation(client, name)
         answer = client.send(routes.ROTATE, name, requests.Rotate(force=force, now=now))
         cluster_notes.warn_of_reverts(client, [name])
         secret = _read_after_rotation(client, name)
@@ -98,7 +97,7 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
             rotation_warnings.warn_of_logins(client, name)
         cluster_notes.warn_of_secret_users(client, [name], has_applier=bool(secret and secret.applier))
         if secret is not None and secret.tries_rotations and not now:
-            canary_notes.note_put(client, name, with_plan=False, consumers=consumers)
+            canary_notes.note_put(client, name, with_plan=False)
 
 
 def _report(name: str, answer: Written, secret: Secret | None, *, force: bool, now: bool, as_json: bool) -> None:

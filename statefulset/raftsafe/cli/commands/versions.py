@@ -52,7 +52,7 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
 
     Unless you may reveal the secret, a field that was written again with the same size is "perhaps changed". A dash
     means that the store has not recorded the author, or has not kept the version before. Long lists of fields are
-    counted, and --json names them all.
+    counted, and --json names them all. STATE includes how the canary of a version has ended.
 
     With --pods it queries every node and shows whether any pod still uses an older version, so that you know when an
     old password can be disabled. With a kubeconfig it also checks which pods exist. Pods that were lost with a member
@@ -265,9 +265,13 @@ def _describe_state(position: int, version: Version, secret_history: History, ne
     if position == 0 and secret_history.deleted:
         return "undone, deleted" if version.mark == "undone" else "deleted"
     canary = secret_history.canary
-    mark = version.mark
+    verdict = history_columns.describe_verdict(version)
     if canary and version.version == canary.version:
-        return "undone" if canary.state == "undone" else "canary"
+        return (verdict or "undone") if canary.state == "undone" else "canary"
+    # An undo and an untried version have a mark that says less than their verdict.
+    mark = version.mark
+    if verdict and mark in ("", "undone", "untried"):
+        mark = verdict
     if position:  # an older version
         return mark or "kept"
     return f"{newest_state}, {mark}" if mark else newest_state

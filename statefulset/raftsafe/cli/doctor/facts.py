@@ -9,6 +9,7 @@ from raftsafe.client.rollouts.census import Census
 from raftsafe.client.rollouts.crashes import Failure
 from raftsafe.client.rollouts.cut_off import RunningPod
 from raftsafe.client.rollouts.hung_pods import HungPods
+from raftsafe.client.rollouts.plan import Remark
 from raftsafe.control.controller.replacement.facts import Member
 from raftsafe.control.controller.replacement.zones import Imbalance
 from raftsafe.model.api.answers import Canary, LoginRisks, Secret, Sidecar, Verdict
@@ -168,7 +169,7 @@ class Facts:
     """For each (workload, secret) that a pod waits for, why it is not delivered."""
     canaries: Mapping[str, Canary] | Unknown = Unknown("no node was queried")
     """The canaries that are in progress or were undone, by secret."""
-    canary_gaps: Mapping[str, list[str]] | Unknown = Unknown("no node was queried")
+    canary_gaps: Mapping[str, list[Remark]] | Unknown = Unknown("no node was queried")
     """For the first few canaries in progress, the ways in which a wrong value could pass."""
     quotas: Quotas | Unknown = Unknown("no node was queried")
     generated: Sequence[Secret] | Unknown = Unknown("no node was queried")

@@ -2,8 +2,8 @@
 
 status.py         prints the state of a rollout, with its warnings and hints
 summary.py        words the summary line; table.py builds the table of pods
-canary_story.py   words each stage of a canary, and its outcome
-held_pods.py      words what a held pod waits for; undo.py, why a canary was undone
+canary_story.py   words each step of a canary's plan
+outcome.py        words how a canary has ended; undo.py, why it was undone
 patience.py       decides for how long `--wait` follows a rollout
 declared.py       waits until a SafeSecret's spec is in the store; rotation.py, until a rotation's value is current
 check.py          lets a user's command decide a paused canary; check_command.py runs that command

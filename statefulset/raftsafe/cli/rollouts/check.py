@@ -12,8 +12,8 @@ import click
 
 from raftsafe.cli import effects
 from raftsafe.cli.rollouts import declared
-from raftsafe.cli.rollouts.canary_story import describe_undo
 from raftsafe.cli.rollouts.check_results import FailedCheck, Passed, is_hidden
+from raftsafe.cli.rollouts.outcome import describe_undo
 from raftsafe.client import canaries
 from raftsafe.client.errors import REFUSED, ClientError, conflict
 from raftsafe.client.http import Client
@@ -81,12 +81,13 @@ def _is_reverted(client: Client, secret: Secret) -> bool:
 
 def _why_no_canary(client: Client, secret: Secret) -> str:
     """Say how the newest version came to be without a canary, as far as the history shows."""
+    verdict = secret.verdict or None
     if secret.version == 1:
         return "is its first, which has no canary"
-    if secret.no_canary:
-        return "went to all pods untried: it was written with --no-canary"
-    if secret.untried:
-        return "went to all pods untried: it was promoted, or no pod could try it"
+    if secret.untried or secret.no_canary:
+        return f"has no running canary: {canaries.describe_untried(secret.version, bool(secret.no_canary), verdict)}"
+    if verdict is not None and verdict.outcome == "passed":
+        return "has passed its canary"
     versions = {each.version: each for each in client.get(routes.HISTORY, secret.name).data.versions}
     newest = versions.get(secret.version)
     previous = versions.get(secret.version - 1)
@@ -123,7 +124,7 @@ def _send_resume(client: Client, name: str, version: int, passed: Passed) -> Wri
 def undo(client: Client, name: str, version: int, failure: FailedCheck) -> NoReturn:
     """Undo the version that has failed the check, and raise Undone. One that was written meanwhile is not touched."""
     try:
-        answer = client.send(routes.UNDO, name, requests.Undo(why=failure.why, if_version=version))
+        answer = client.send(routes.UNDO, name, requests.Undo(why=failure.stored_reason(name), if_version=version))
     except ClientError as error:
         if error.code == "conflict":
             # The store may have seen the pod fail too, and have been faster.

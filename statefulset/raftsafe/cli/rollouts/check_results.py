@@ -1,20 +1,17 @@
 """Decides which pod `safe rollout resume --check` checks next, and what the results prove. Pure.
 
-A result counts only if the store still offers the same pod afterwards. A pod that a deployment, an eviction or a
-deletion has removed meanwhile says nothing about the value, so its successor is checked. Times are monotonic seconds.
+A result counts only if the same pod still runs afterwards. A pod that a deployment, an eviction or a deletion has
+removed meanwhile says nothing about the value, so its successor is checked. The plan names such a pod until the leader
+has noticed, so the caller lists the pods before it accepts a verdict.
 """
 
-import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from raftsafe.client.merge import Rollout, full_name
 from raftsafe.model.api.answers import HIDDEN, Pause
-from raftsafe.model.basic import MAX_WHY
 
-UNDATED_LIST_SECONDS: Final = 5.0
-"""How long a store that gives no age for its list of pods gets to notice that one is gone."""
 _SHORT_KINDS: Final = {"deployment": "deploy", "statefulset": "sts", "daemonset": "ds", "replicaset": "rs", "pod": "po"}
 
 
@@ -25,14 +22,10 @@ class Target:
     pod: str
     """namespace/name"""
     workload: str
-    """namespace/Kind/name, or "" if the store does not say."""
-    instance: str
-    """Tells it from a StatefulSet's next pod of the same name: its UID, or else the time at which it connected."""
-
-    @property
-    def place(self) -> str:
-        """What it has in common with its successor. Pods without a workload succeed each other."""
-        return "" if "/Pod/" in self.workload else self.workload
+    """namespace/Kind/name, which it has in common with its successor."""
+    uid: str
+    connected_ms: int | None
+    """When it connected with the version, or None. This tells it from a successor that the plan does not name yet."""
 
 
 @dataclass(frozen=True)
@@ -49,33 +42,24 @@ class FailedCheck:
 
     pod: str
     exit_code: int
-    suspects: str = ""
-    """What else may be the cause, in the store's words."""
 
     @property
     def why(self) -> str:
-        """The reason that is stored with the undo. The store hides it from other teams by the pod at its start."""
-        text = f"{self.pod}: it failed the check of `safe rollout resume` (exit code {self.exit_code})"
-        if self.suspects:
-            return f"{text}; {self.suspects}"[:MAX_WHY]
-        return text
+        return f"{self.pod}: it {self._what}"
+
+    def stored_reason(self, secret: str) -> str:
+        """The secret's whole team reads the reason for an undo, and may not see the pods of other namespaces."""
+        is_own = self.pod.partition("/")[0] == secret.partition("/")[0]
+        return self.why if is_own else f"a pod in another namespace {self._what}"
+
+    @property
+    def _what(self) -> str:
+        return f"failed the check of `safe rollout resume` (exit code {self.exit_code})"
 
 
 @dataclass(frozen=True)
 class NoPod:
     """The pause has all its pods, and lacks one that must be checked."""
-
-
-@dataclass(frozen=True)
-class _Result:
-    exit_code: int
-    ended_at: float
-
-    def is_older_than_list(self, pause: Pause, asked_at: float) -> bool:
-        """Return whether the store would know by now that the pod was removed during the check."""
-        if pause.age_ms is not None:
-            return asked_at - pause.age_ms / 1000 >= self.ended_at
-        return self.exit_code == 0 or asked_at >= self.ended_at + UNDATED_LIST_SECONDS
 
 
 def is_hidden(name: str) -> bool:
@@ -97,10 +81,16 @@ class Results:
 
     def __init__(self, wanted: Sequence[str]) -> None:
         self._wanted = wanted
-        self._results: dict[Target, _Result] = {}
+        self._results: dict[Target, int] = {}
+        """The exit code of each check."""
+        self._removed: set[Target] = set()
 
-    def add(self, target: Target, exit_code: int, now: float) -> None:
-        self._results[target] = _Result(exit_code, now)
+    def add(self, target: Target, exit_code: int) -> None:
+        self._results[target] = exit_code
+
+    def keep_only(self, running: Collection[str]) -> None:
+        """Take in the pods that Kubernetes lists after the checks, without those that are terminating."""
+        self._removed.update(target for target in self._results if target.pod not in running)
 
     @property
     def is_empty(self) -> bool:
@@ -109,33 +99,28 @@ class Results:
     @property
     def open_failure(self) -> FailedCheck | None:
         """A failed check that no later pod of its workload has made up for."""
-        latest = {target.place: target for target in self._results}
+        latest = {target.workload: target for target in self._results}
         for target in latest.values():
-            exit_code = self._results[target].exit_code
+            exit_code = self._results[target]
             if exit_code != 0:
                 return FailedCheck(target.pod, exit_code)
         return None
 
-    def next_step(self, rollout: Rollout, asked_at: float) -> Target | Passed | FailedCheck | NoPod | None:
-        """Return the pod to check now, or the verdict, or None to wait. The rollout was requested at `asked_at`."""
+    def next_step(self, rollout: Rollout) -> Target | Passed | FailedCheck | NoPod | None:
+        """Return the pod to check now, or the verdict, or None to wait."""
         pause = rollout.pause
         if pause is None:
             return None
         targets = self._targets(rollout, pause)
-        results = {target: self._results[target] for target in targets if target in self._results}
-        for target, result in results.items():
-            if result.exit_code == 0:
-                continue
-            # A pod on a failed Kubernetes node is listed as Ready for almost a minute, but loses its connection.
-            if result.is_older_than_list(pause, asked_at) and target.pod in _connected_since(rollout):
-                return FailedCheck(target.pod, result.exit_code, pause.suspects.get(target.pod, ""))
-            return None
-        for target in targets:
-            if target not in results:
+        # A pod on a failed Kubernetes node is listed as Ready for almost a minute, but loses its connection.
+        present = [target for target in targets if target.connected_ms is not None and target not in self._removed]
+        for target in present:
+            if self._results.get(target):
+                return FailedCheck(target.pod, self._results[target])
+        for target in present:
+            if target not in self._results:
                 return target
-        if not all(result.is_older_than_list(pause, asked_at) for result in results.values()):
-            return None
-        return self._conclude(pause, targets)
+        return self._conclude(pause, present) if present == targets else None
 
     def _conclude(self, pause: Pause, passed: Sequence[Target]) -> Passed | NoPod | None:
         """Decide once all pods that can be checked at the moment have passed."""
@@ -155,7 +140,7 @@ class Results:
         `unaffected` has the workloads that use the secret, and that the pause does not concern. A mistyped --workload
         names none of them.
         """
-        concerned = [each.workload for each in pause.workloads or ()]
+        concerned = [each.workload for each in pause.workloads]
         missing = self.missing(pause)
         if not unaffected or (concerned and not missing):
             return None
@@ -166,25 +151,23 @@ class Results:
         return Passed(self._unchecked(pause))
 
     def _has_lost_pod(self, present: Sequence[Target]) -> bool:
-        places = {target.place for target in present}
-        return any(target.place not in places for target in self._results)
+        workloads = {target.workload for target in present}
+        return any(target.workload not in workloads for target in self._results)
 
     def _unchecked(self, pause: Pause) -> tuple[str, ...]:
-        if not pause.workloads:
-            return tuple(pod for pod in pause.pods if is_hidden(pod))
         unchecked = [each.workload for each in pause.workloads if not (each.pod and self._wants(each.workload))]
         return tuple(dict.fromkeys(unchecked))
 
     def expected_verdict(self, rollout: Rollout) -> Passed | FailedCheck | None:
-        """Return the verdict that follows if the store's next list has the same pods."""
-        step = self.next_step(rollout, asked_at=math.inf)
+        """Return the verdict that follows if the checked pods still run."""
+        step = self.next_step(rollout)
         return step if isinstance(step, Passed | FailedCheck) else None
 
     def missing(self, pause: Pause) -> list[str]:
         """Return the values of --workload that name no workload, or one without a pod to check."""
         missing = []
         for option in self._wanted:
-            named = [each for each in pause.workloads or () if _is_named(each.workload, option)]
+            named = [each for each in pause.workloads if _is_named(each.workload, option)]
             if not named or not all(each.pod for each in named):
                 missing.append(option)
         return missing
@@ -195,16 +178,7 @@ class Results:
         return not self._wanted or any(_is_named(workload, option) for option in self._wanted)
 
     def _targets(self, rollout: Rollout, pause: Pause) -> list[Target]:
-        described = {each.pod: each for each in pause.workloads or ()}
-        connected_since = _connected_since(rollout)
-        targets = []
-        for pod in pause.pods:
-            if pod in described:
-                targets.append(Target(pod, described[pod].workload, described[pod].uid))
-            else:
-                targets.append(Target(pod, "", str(connected_since.get(pod))))
-        return [target for target in targets if not is_hidden(target.pod) and self._wants(target.workload)]
-
-
-def _connected_since(rollout: Rollout) -> dict[str, int]:
-    return {full_name(pod): pod.since_ms for pod in rollout.pods if pod.connected}
+        with_version = (pod for pod in rollout.pods if pod.connected and pod.version == rollout.version)
+        connected_ms = {full_name(pod): pod.since_ms for pod in with_version}
+        wanted = (each for each in pause.workloads if each.pod and self._wants(each.workload))
+        return [Target(each.pod, each.workload, each.uid, connected_ms.get(each.pod)) for each in wanted]

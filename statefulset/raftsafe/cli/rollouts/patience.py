@@ -2,6 +2,8 @@
 
 from typing import TYPE_CHECKING, Final
 
+from raftsafe.model.canaries import Step
+
 if TYPE_CHECKING:
     from raftsafe.client.merge import Rollout
 
@@ -11,8 +13,8 @@ DELIVERY_SECONDS: Final = 60.0
 """How long the remaining pods may take to get the version after the canary."""
 RESTART_SECONDS: Final = 720.0
 """Longer than the longest back-off between two restarts of a workload, with time to start a pod."""
-_STANDING_STILL: Final = ("pending", "paused", "stalled", "cut_off")
-"""The store ends every other wait for a workload itself, however long."""
+_LIMITED_STEPS: Final = (Step.STARTING, Step.CHECKING, Step.WATCHED)
+"""The store ends these steps itself, however long they take."""
 
 
 class Patience:
@@ -29,7 +31,7 @@ class Patience:
     def deadline_after(self, rollout: Rollout, now: float) -> float:
         """Take in the latest state of the rollout, and return the deadline."""
         pods = {(pod.namespace, pod.pod, pod.version, pod.well) for pod in rollout.pods if pod.in_canary}
-        state = (rollout.canary, tuple(rollout.waiting), pods) if rollout.tried else None
+        state = (rollout.canary, pods) if rollout.tried else None
         if state != self._canary_state or _has_limited_wait(rollout):
             self._deadline = now + (STALLED_SECONDS if rollout.tried else DELIVERY_SECONDS)
         self._canary_state = state
@@ -44,4 +46,6 @@ class Patience:
 
 def _has_limited_wait(rollout: Rollout) -> bool:
     """Return whether the canary waits for something that the store ends by itself. A pause has no time limits."""
-    return not rollout.is_paused and any(workload.reason not in _STANDING_STILL for workload in rollout.waiting)
+    if rollout.is_paused or rollout.is_blocked:
+        return False
+    return any(first.step in _LIMITED_STEPS for first in rollout.first_pods)

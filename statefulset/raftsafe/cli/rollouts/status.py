@@ -1,11 +1,12 @@
 """Prints the state of a rollout, with its warnings and hints. commands/rollout.py explains the terms."""
 
 import dataclasses
+import time
 from typing import TYPE_CHECKING
 
 from raftsafe.cli import prose
 from raftsafe.cli.rollouts import table, undo
-from raftsafe.cli.rollouts.canary_story import describe_shortcut
+from raftsafe.cli.rollouts.canary_story import describe_steps
 from raftsafe.cli.rollouts.summary import applier_cause, name_restarting, on_undone_version, summarize
 from raftsafe.client import appliers, canaries
 from raftsafe.client.merge import few_pods, key
@@ -28,7 +29,7 @@ def print_progress(progress: Rollout, story: CanaryStory | None, last_state: str
     blocking = _describe_blocking(progress)
     state = "\n".join([_describe_restart(progress) or summary, *blocking])
     if story is not None and progress.tried and not progress.awaits_applier:
-        for line in story.tell(progress, summary, now):
+        for line in story.tell(progress, summary, now, time.time()):
             prose.note(line)
     elif state != last_state:
         prose.note(state)
@@ -51,18 +52,21 @@ def _describe_restart(progress: Rollout) -> str:
 
 def _describe_blocking(progress: Rollout) -> list[str]:
     """safe-control itself deletes an unready pod that has an undone version."""
-    return [] if on_undone_version(progress) else canaries.describe_blocking(progress.blocking_pods)
+    return [] if on_undone_version(progress) else canaries.describe_blocking(progress.blocking)
 
 
-def print_rollout(progress: Rollout, *, has_outcome: bool = False) -> None:
-    """Print the summary, and a table of the pods that need attention. `has_outcome` if the outcome's line follows."""
+def print_rollout(progress: Rollout, *, has_followed: bool = False) -> None:
+    """Print the summary, and a table of the pods that need attention. `has_followed` if the story has been told."""
     rows = table.rows(progress)
-    if progress.undone and progress.canary:
-        prose.say("\n".join(undo.describe_cause(progress.canary)))
-    is_back_as_before = undo.blames_held_pod(progress) and progress.complete and not rows
-    if not (has_outcome and is_back_as_before):
+    if progress.undone and progress.verdict:
+        prose.say("\n".join(undo.describe_cause(progress.verdict)))
+    elif progress.undone and progress.canary:  # a store of 0.11.0 or earlier has only the sentence
+        prose.say(canaries.describe_canary(progress.canary))
+    is_back_as_before = undo.held_pod(progress) and progress.complete and not rows
+    if not (has_followed and is_back_as_before):
         prose.say(summarize(progress))
-    _print_untried(progress)
+    for line in (*canaries.describe_skipped(progress.skipped), *progress.unproved):
+        prose.say(line)
     summarized = on_undone_version(progress)
     if outdated := [pod for pod in progress.outdated if pod not in summarized]:
         output.say(f"pods that use it only after a restart: {len(outdated)}")
@@ -70,25 +74,13 @@ def print_rollout(progress: Rollout, *, has_outcome: bool = False) -> None:
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
 
 
-def _print_untried(progress: Rollout) -> None:
-    """Print what the canary has not tried: the whole version, workloads or fields."""
-    if progress.no_canary:
-        output.say(canaries.describe_untried(progress.version, no_canary=True))
-    elif progress.untried:
-        skipped = "its canary was skipped, so pods will get this version untested"
-        output.say(
-            skipped if progress.unused or progress.awaits_applier else canaries.describe_untried(progress.version)
-        )
-    for line in (*canaries.describe_skipped(progress.skipped), *progress.unproved):
-        prose.say(line)
+def note_steps(progress: Rollout) -> None:
+    """Print where the plan of a running canary stands."""
+    for line in describe_steps(progress, time.time()):
+        prose.note(line)
 
 
 def note_what_is_awaited(progress: Rollout) -> None:
-    if any(workload.reason == "cut_off" for workload in progress.waiting):
-        output.note(
-            "the canary has no time limit while a running pod is not connected; reconnect or delete the pod, or end "
-            f"the canary with `safe rollout undo {progress.name}`"
-        )
     if progress.restarting and not on_undone_version(progress):
         output.note(
             f"not complete until these pods are replaced or Ready: {few_pods(progress.restarting, MAX_NAMES_SHOWN)}"
@@ -98,8 +90,6 @@ def note_what_is_awaited(progress: Rollout) -> None:
         output.note("hint: if no pod starts, the Events of its namespace and `safe doctor` show why")
     for line in _describe_blocking(progress):
         output.note(line)
-    if shortcut := describe_shortcut(progress):
-        output.note(shortcut)
     if progress.canary is not None:
         # Without the consumers, each pod counts as a workload, and the table has listed them all.
         for sentence in present_value.describe_failing_checks(progress, Consumers())[:1]:

@@ -3,8 +3,8 @@
 from typing import TYPE_CHECKING, Final
 
 from raftsafe.client import canaries
-from raftsafe.model.api.answers import APPLIER_CAUSES, WORKLOAD_STATES, Canary, CanaryWorkload, Standing
-from raftsafe.model.api.evidence import SLOW_PROBES
+from raftsafe.model.api.answers import APPLIER_CAUSES, GAPS, Canary, Standing
+from raftsafe.model.canaries import Gap
 from raftsafe.sidecar.wire import reasons
 from raftsafe.terminal import output
 
@@ -15,9 +15,8 @@ MAX_NAMES_SHOWN: Final = 5
 
 
 def summarize(progress: Rollout) -> str:
-    """Summarize the rollout in one line, with what its canary waits for."""
-    awaited = _awaited(progress)
-    waiting = f"; waiting: {canaries.describe_workloads(awaited)}" if awaited else ""
+    """Summarize the rollout in one line, with what it waits for."""
+    waiting = ""
     if progress.awaits_applier:
         cause = applier_cause(progress)
         why = f" (the applier {APPLIER_CAUSES.get(cause, cause)})" if cause else ""
@@ -33,18 +32,11 @@ def summarize(progress: Rollout) -> str:
     return _summarize_pods(progress) + waiting
 
 
-def _awaited(progress: Rollout) -> list[CanaryWorkload]:
-    """Return the workloads that the canary waits for. A complete pause waits for a person, not for an observation."""
-    if progress.pause is None or not progress.pause.complete:
-        return list(progress.waiting)
-    return [each for each in progress.waiting if each.reason not in ("observed", SLOW_PROBES)]
-
-
 def name_restarting(progress: Rollout) -> str:
     """Name the workloads whose restart is awaited, and which of them were unhealthy before the canary."""
-    unhealthy = {each.workload for each in progress.skipped if each.reason == "unhealthy"}
+    unhealthy = {each.workload for each in progress.skipped if each.reason == Gap.UNHEALTHY}
     names = [
-        canaries.name_workload(name) + (f", which {WORKLOAD_STATES['unhealthy']}" if name in unhealthy else "")
+        canaries.name_workload(name) + (f", which {GAPS[Gap.UNHEALTHY]}" if name in unhealthy else "")
         for name in sorted(progress.restarting_workloads, key=lambda name: name not in unhealthy)
     ]
     return output.few(list(dict.fromkeys(names)), MAX_NAMES_SHOWN)
@@ -60,7 +52,7 @@ def _summarize_pods(progress: Rollout) -> str:
     pods = progress.counted
     canary = progress.canary
     # Such a canary goes on without a pod, so its stage matters more than that nothing uses the secret.
-    canary_waits = canary is not None and (canary.is_replacing_pods or canary.is_paused)
+    canary_waits = progress.first_pods or progress.is_paused
     if progress.unused and not canary_waits:
         return f"{subject}: {_describe_disuse(progress)}"
     total = output.counted(len(pods), "pod")
@@ -101,38 +93,21 @@ def is_on_undone_version(pod: Standing, progress: Rollout) -> bool:
 
 
 def _describe_stage(canary: Canary, pods: list[Standing]) -> str:
-    total = output.counted(len(pods), "pod")
+    stage = "in a canary"
     if canary.is_paused:
-        recipients = sum(1 for pod in pods if pod.version == canary.version and not pod.outside_canary)
-        verb = "has" if recipients == 1 or len(pods) == 1 else "have"
-        return f"in a paused canary: {recipients} of {total} {verb} it"
-    if canary.is_replacing_pods:
-        started = sum(1 for pod in pods if pod.started_on_trial)
-        return f"{_describe_restarts(canary)}: {started} of {total} started with it"
-    return _describe_wave(canary, pods)
+        stage = "in a paused canary"
+    elif canary.is_released:
+        stage = "released by its canary"
+    using = sum(1 for pod in pods if _uses(pod, canary.version) and not pod.outside_canary)
+    verb = "has" if using == 1 or len(pods) == 1 else "have"
+    return f"{stage}: {using} of {output.counted(len(pods), 'pod')} {verb} it"
 
 
-def _describe_restarts(canary: Canary) -> str:
-    if canary.restart_stage == "all":
-        return "restarting the remaining workloads"
-    if canary.restarting:
-        return f"restarting the pods of {canary.restarting}"
-    return f"trying it in one pod of {canaries.describe_first_pods(canary)}"
-
-
-def _describe_wave(canary: Canary, pods: list[Standing]) -> str:
-    """Describe the present wave of a canary."""
-    pods = [pod for pod in pods if not pod.outside_canary]
-    running = [pod for pod in pods if not pod.pinned]
-    if not running and any(pod.tries_at_startup for pod in pods):
-        return "in a canary: only a new pod can try it"
-    if not running:
-        return "in a canary: no running pod can take it, and no workload has been restarted"
-    members = [pod for pod in pods if canaries.is_in_wave(pod)]
-    healthy = sum(1 for pod in members if pod.well)
-    total = output.counted(len(pods), "pod is", "pods are")
-    summary = f"{canaries.describe_wave(canary, pods)}: {len(members)} of {total} in the canary, healthy: {healthy}"
-    return f"{summary}; watching for failed probes and crashes" if 0 < healthy == len(members) else summary
+def _uses(pod: Standing, version: int) -> bool:
+    """A pod that reads the secret only at startup gets a released version in its files before it is replaced."""
+    if pod.pinned and pod.in_use is not None:
+        return pod.started_on_trial or pod.in_use == version
+    return pod.version == version
 
 
 def _describe_uncounted(progress: Rollout) -> list[str]:

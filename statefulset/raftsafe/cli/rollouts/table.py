@@ -7,7 +7,6 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from raftsafe.cli.rollouts.summary import is_on_undone_version
-from raftsafe.client import canaries
 from raftsafe.model.api.answers import HIDDEN, Standing
 from raftsafe.sidecar.wire import reasons
 from raftsafe.terminal import output
@@ -88,9 +87,14 @@ def _describe_startup_version(pod: Standing, is_canary_running: bool) -> str:
     return f"started with version {pod.in_use}, and may use it {_UNTIL_REPLACED}"
 
 
+def _reloads_in_canary(pod: Standing) -> bool:
+    """Return whether the pod is in the canary, and its application gets the new version while it runs."""
+    return pod.in_canary and not pod.pinned
+
+
 def _describe_canary_health(pod: Standing) -> str:
     """Describe a canary pod's health; "" for any other pod."""
-    if not canaries.is_in_wave(pod):
+    if not _reloads_in_canary(pod):
         return ""
     if pod.well is None:
         return "in the canary, and has not reported healthy yet"
@@ -99,7 +103,7 @@ def _describe_canary_health(pod: Standing) -> str:
 
 def _describe_failed_check(pod: Standing) -> str:
     """Describe a failed health check that no other part of the pod's row reports; "" if there is none."""
-    if pod.well is not False or canaries.is_in_wave(pod) or pod.started_on_trial or pod.unwell in pod.detail:
+    if pod.well is not False or _reloads_in_canary(pod) or pod.started_on_trial or pod.unwell in pod.detail:
         return ""
     return f"unhealthy: {pod.unwell}"
 

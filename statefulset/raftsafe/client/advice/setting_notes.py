@@ -180,7 +180,7 @@ def about_later_start(answer: Answer, change: Attributes, now_ms: int, *, canary
     report = answer.in_progress or InProgress()
     is_reported_by_store = report.applier or report.outside_window
     if change.starts_after(now_ms) and not canary and not is_reported_by_store:
-        is_in_canary = report.canary in ("joined", "continued")
+        is_in_canary = report.canary == "continued"
         which = "also those outside the canary" if is_in_canary else "unlike after a new value with a canary"
         text = f"pods that have {answer.name} lose it until {output.when(change.start_ms)}, {which}"
         yield Note(NOT_DELIVERED, f"{text}; to deliver it now: safe patch {answer.name} --not-before never")

@@ -29,8 +29,6 @@ def may_bypass_hold(write: Write, answer: Answer) -> bool:
         return False  # no pod has a value to lose
     if not write.changes_values(answer) or write.is_tried(answer):
         return False
-    if answer.in_progress and answer.in_progress.canary == "joined":
-        return False
     if isinstance(write.request, Declared):
         return not write.request.removes_always_canary
     return not write.request.no_canary

@@ -146,7 +146,7 @@ def awaits_release(answer: Answer, *, canary: bool) -> bool:
     progress = answer.in_progress
     if answer.undone:
         return False
-    if progress and (progress.applier == "waiting" or progress.canary == "joined"):
+    if progress and progress.applier == "waiting":
         return True
     return canary and not answer.untried
 

@@ -13,6 +13,7 @@ from raftsafe.kube import pod_status, pod_summary
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.model import shell
 from raftsafe.model.api.answers import HIDDEN
+from raftsafe.model.canaries import Gap, Step, Way
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.documents import Document
 from raftsafe.terminal import output
@@ -21,11 +22,7 @@ if TYPE_CHECKING:
     from raftsafe.client.http import Client
     from raftsafe.client.merge import Rollout
 
-RESTART_CONTESTED: Final = "RestartContested"
-"""The reason of safe-control's Event about a deployment tool that may revert a restart."""
 _FAILED_CREATE: Final = "FailedCreate"
-_LACKS_PODS: Final = ("not_restarted", "not_evicted", "updating", "pending", "stalled")
-"""The states in which a canary waits for a workload to create a pod."""
 _INTERVAL_SECONDS: Final = 10.0
 _CLOCK_SKEW_MS: Final = 30_000
 _MAX_RETRY_MS: Final = 1_200_000
@@ -37,7 +34,7 @@ class Obstacles:
 
     def __init__(self, client: Client) -> None:
         self._tunnel = client.connection.tunnel
-        self._told: set[tuple[str, str]] = set()
+        self._told: set[str] = set()
         self._next_lookup = 0.0
 
     def news(self, rollout: Rollout, now: float) -> list[str]:
@@ -53,9 +50,8 @@ class Obstacles:
         for namespace in sorted({workload.partition("/")[0] for workload in workloads} - {HIDDEN}):
             for event in sorted(self._warnings(namespace), key=_time_of, reverse=True):
                 workload = _workload_of(namespace, event)
-                obstacle = workload, event["reason"]
-                if workload in workloads and _time_of(event) >= since_ms and obstacle not in self._told:
-                    self._told.add(obstacle)
+                if workload in workloads and _time_of(event) >= since_ms and workload not in self._told:
+                    self._told.add(workload)
                     lines += _describe(workload, event)
         return lines
 
@@ -64,15 +60,17 @@ class Obstacles:
             return
         path = kube_paths.EVENTS.within(namespace)
         with contextlib.suppress(ForbiddenError, UnavailableError):
-            for reason in _FAILED_CREATE, RESTART_CONTESTED:
-                events = self._tunnel.user.session.items(path, fieldSelector=kube_paths.fields({"reason": reason}))
-                yield from map(pod_summary.of_event, events)
+            selector = kube_paths.fields({"reason": _FAILED_CREATE})
+            yield from map(pod_summary.of_event, self._tunnel.user.session.items(path, fieldSelector=selector))
 
 
 def _awaited_workloads(rollout: Rollout) -> set[str]:
     """Return the workloads that may lack new pods, as namespace/Kind/name."""
-    in_canary = {each.workload for each in (*rollout.waiting, *rollout.skipped) if each.reason in _LACKS_PODS}
-    return in_canary.union(rollout.restarting_workloads)
+    is_released = rollout.canary is not None and rollout.canary.is_released
+    restarted = (first for first in rollout.first_pods if first.way in (Way.HOLD, Way.RESTART))
+    in_canary = {first.workload for first in restarted if is_released or first.step == Step.WANTED}
+    skipped = {each.workload for each in rollout.skipped if each.reason in (Gap.NO_POD, Gap.STALLED)}
+    return in_canary.union(skipped, rollout.restarting_workloads)
 
 
 def _time_of(event: Document) -> int:
@@ -90,9 +88,7 @@ def _workload_of(namespace: str, event: Document) -> str:
 
 def _describe(workload: str, event: Document) -> list[str]:
     subject = canaries.name_workload(workload)
-    message = event.get("message", "")
-    if event["reason"] == RESTART_CONTESTED:
-        return [f"warning: {subject}: {message}"]
+    message = canaries.one_line(event.get("message", ""))
     quotas = f"kubectl describe quota -n {shell.names(workload.partition('/')[0])}"
     return [
         f"warning: {subject} could not create a pod at {output.when(_time_of(event))}: {message}",

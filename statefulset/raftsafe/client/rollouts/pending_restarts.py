@@ -8,14 +8,12 @@ import dataclasses
 from typing import Final
 
 from raftsafe.client.merge import Rollout, full_name
-from raftsafe.client.rollouts import evidence
+from raftsafe.client.rollouts import evidence, plan
 from raftsafe.model.api.answers import HIDDEN, Standing
 from raftsafe.model.api.answers_consumers import Consumer, Consumers
-from raftsafe.model.api.evidence import Gap
+from raftsafe.model.canaries import Gap
 from raftsafe.model.kube.workload import JOB_KINDS, RESTARTABLE_KINDS
 
-_Workload = tuple[str, str, str]
-"""Namespace, kind and name."""
 _UNLISTED: Final = "Kubernetes does not list it as a pod that uses the secret"
 _UNNAMED: Final = "it is in another namespace, and does not name the secret"
 _CANNOT_START: Final = "a new pod would wait for a secret that is missing; `safe doctor` names it"
@@ -25,7 +23,7 @@ class PendingRestarts:
     """Follows the restarts for one secret across the polls of its rollout."""
 
     def __init__(self) -> None:
-        self._workloads: set[_Workload] = set()
+        self._workloads: set[str] = set()
         """Those that were seen to wait for a restart. They are followed until their new pods are Ready."""
 
     def concern(self, rollout: Rollout) -> bool:
@@ -46,23 +44,23 @@ class PendingRestarts:
                 continue
             restarting.add(name)
             if consumer is not None:
-                self._workloads.add(_workload_of(consumer))
+                self._workloads.add(consumer.group)
         blocking = [name for name in sorted(restarting & listed.keys()) if listed[name].blocks_update]
         restarting |= self._unfinished(consumers)
         return dataclasses.replace(
             rollout,
             restarting=sorted(restarting),
             not_restarted=not_restarted,
-            restarting_workloads=sorted({"/".join(_workload_of(listed[name])) for name in restarting & listed.keys()}),
+            restarting_workloads=sorted({listed[name].group for name in restarting & listed.keys()}),
             blocking=[name for name in blocking if listed[name].namespace != HIDDEN],
         )
 
     def _unfinished(self, consumers: Consumers) -> set[str]:
         """Return the new pods that are not Ready, and the last old pods of a workload that has no new one yet."""
-        pods = [each for each in consumers.consumers if each.pod and _workload_of(each) in self._workloads]
-        has_pods = {_workload_of(each) for each in consumers.consumers if not each.leaving}
+        pods = [each for each in consumers.consumers if each.pod and each.group in self._workloads]
+        has_pods = {each.group for each in consumers.consumers if not each.leaving}
         starting = [pod for pod in pods if pod.started_with_value and pod.ready is False and not pod.leaving]
-        last = [pod for pod in pods if _workload_of(pod) not in has_pods]
+        last = [pod for pod in pods if pod.group not in has_pods]
         return {f"{pod.namespace}/{pod.pod}" for pod in (*starting, *last)}
 
 
@@ -78,10 +76,6 @@ def _asking(rollout: Rollout) -> list[Standing]:
     return [pod for pod in outdated if pod.is_restart_due or will_ask(pod)]
 
 
-def _workload_of(consumer: Consumer) -> _Workload:
-    return consumer.namespace, consumer.kind, consumer.workload
-
-
 def _why_kept(consumer: Consumer) -> str:
     """Return why the rollout does not wait for a pod that asks to be replaced, or "" if it does."""
     if consumer.unnamed:  # or another team could delay the owner's pipeline
@@ -89,5 +83,7 @@ def _why_kept(consumer: Consumer) -> str:
     if consumer.kind in JOB_KINDS:
         return "the pod of a Job completes with the value that it has"
     if consumer.kind not in RESTARTABLE_KINDS:
-        return evidence.EXPLANATIONS[Gap.NO_WORKLOAD]
-    return consumer.not_replaced if consumer.may_restart else evidence.EXPLANATIONS[Gap.RESTARTS_OFF]
+        return f"safe-control cannot restart it; {plan.REMEDIES[Gap.NO_WORKLOAD]}"
+    if not consumer.may_restart:
+        return f"safe-control lacks the permission to restart it; {plan.REMEDIES[Gap.RESTARTS_OFF]}"
+    return consumer.not_replaced

@@ -1,19 +1,17 @@
-"""Says what fails with the value that pods had before a canary: only their check, or the pods themselves. Pure.
+"""Names the checks that already fail with the value that pods had before a canary, although those are Ready. Pure.
 
-A failing `verify` in a Ready pod is no outage. The check may be broken, and then fails with every value. So only
-Kubernetes' readiness can justify the advice to skip a canary.
+Either that value has stopped working, or the check is broken, and would undo a right value too.
 """
 
 import re
 from collections.abc import Iterator
 from typing import Final
 
+from raftsafe.client import canaries
 from raftsafe.client.merge import Rollout, full_name
-from raftsafe.client.rollouts import predicted_roles
-from raftsafe.model.api.answers import HIDDEN, Standing
+from raftsafe.client.rollouts.plan import Remark
+from raftsafe.model.api.answers import Standing
 from raftsafe.model.api.answers_consumers import Consumers
-from raftsafe.model.api.roles import CHECK_FAILS, Assignment, Check, check_of, combined
-from raftsafe.model.kube.workload import JOB_KINDS
 from raftsafe.sidecar.wire.reasons import TIMED_OUT, NotifyWords
 
 _MAX_WORKLOADS_SHOWN: Final = 5
@@ -42,10 +40,8 @@ _LEAVE_LOOPBACK: Final = (
 _CORRECT_PATH: Final = "correct the path in `raftsafe.io/verify`"
 _RAISE_TIMEOUT: Final = "if the application needs longer to answer, raise `timeout=` in `raftsafe.io/verify`"
 _ANY_ANSWER: Final = "unless that value has stopped working, correct `raftsafe.io/verify` or its endpoint"
-_FOREIGN: Final = (
-    "a workload in another namespace {risk}, because its check already fails with the present value; "
-    "ask its team to correct `raftsafe.io/verify`"
-)
+_RISK: Final = "can undo a right value, because its check already fails with the present value"
+_ASK_TEAM: Final = "ask its team to correct `raftsafe.io/verify`"
 
 
 def likely_remedy(error: str) -> str:
@@ -67,29 +63,24 @@ def likely_remedy(error: str) -> str:
     return ""
 
 
-def pods_with_failing_check(rollout: Rollout, consumers: Consumers) -> Iterator[tuple[str, Standing]]:
-    """Yield each pod that fails `verify` with the present value although it may be Ready, after its workload's name."""
+def _pods_with_failing_check(rollout: Rollout, consumers: Consumers) -> Iterator[tuple[str, Standing]]:
+    """Yield each pod that fails `verify` with the present value although it may be Ready, after its workload."""
     listed = {f"{each.namespace}/{each.pod}": each for each in consumers.consumers}
     ready: list[tuple[str, Standing]] = []
     for pod in sorted(rollout.counted, key=full_name):
         consumer = listed.get(full_name(pod))
         if consumer is None:
-            ready.append((f"Pod {full_name(pod)}", pod))
+            ready.append((f"{pod.namespace}/Pod/{pod.pod}", pod))
         elif consumer.ready is not False and not consumer.leaving:
-            ready.append((f"{consumer.kind} {consumer.namespace}/{consumer.workload}", pod))
+            ready.append((consumer.group, pod))
 
     passing = {workload for workload, pod in ready if pod.verifies and pod.well}
     for workload, pod in ready:
-        # A canary excuses one failing pod among healthy ones. But a held pod has to pass now, and the others' results
-        # are as old as those pods.
-        is_excused = workload in passing and not _tries_anyway(pod)
+        # One failing pod among healthy ones says nothing about the check. But in pods that are restarted, a passed
+        # check is as old as its pod.
+        is_excused = workload in passing and not (pod.holds and pod.tries_at_startup)
         if _fails_check(pod) and _has_present_value(pod, rollout) and not is_excused:
             yield workload, pod
-
-
-def _tries_anyway(pod: Standing) -> bool:
-    """A workload that holds tries the value in any case. Another one is skipped if some pod can try it instead."""
-    return bool(pod.holds and pod.tries_at_startup)
 
 
 def _fails_check(pod: Standing) -> bool:
@@ -107,68 +98,20 @@ def _has_present_value(pod: Standing, rollout: Rollout) -> bool:
     return not rollout.undone
 
 
+def failing_checks(rollout: Rollout, consumers: Consumers, namespace: str = "") -> list[Remark]:
+    """Return a remark for each such workload, with one pod's answer. With `namespace`, others' are not named."""
+    remarks: dict[str, Remark] = {}
+    for workload, pod in _pods_with_failing_check(rollout, consumers):
+        subject = canaries.name_workload(workload, namespace)
+        if canaries.is_foreign(workload, namespace):
+            remark = Remark(f"{subject} {_RISK}", _ASK_TEAM)
+        else:
+            problem = f"{subject} {_RISK} ({full_name(pod)}: {canaries.one_line(pod.unwell)})"
+            remark = Remark(problem, likely_remedy(pod.unwell) or _ANY_ANSWER)
+        remarks.setdefault(subject, remark)
+    return list(remarks.values())[:_MAX_WORKLOADS_SHOWN]
+
+
 def describe_failing_checks(rollout: Rollout, consumers: Consumers, namespace: str = "") -> list[str]:
-    """Return a sentence for each such workload, with one pod, its answer and the remedy.
-
-    With `namespace`, the workloads of other namespaces are not named.
-    """
-    sentences: dict[str, str] = {}
-    roles = predicted_roles.predict(consumers, rollout)
-    last = (each for each in consumers.consumers if _is_last(roles.get(predicted_roles.workload_of(each))))
-    last_pods = {f"{each.namespace}/{each.pod}" for each in last}
-    for workload, pod in pods_with_failing_check(rollout, consumers):
-        risk = _risk(pod, is_last=full_name(pod) in last_pods)
-        if pod.namespace == HIDDEN or namespace not in ("", pod.namespace):
-            sentences[risk] = _FOREIGN.format(risk=risk)
-        elif workload not in sentences:
-            sentences[workload] = _describe_failing_check(workload, pod, risk)
-    return list(sentences.values())[:_MAX_WORKLOADS_SHOWN]
-
-
-def _is_last(assignment: Assignment | None) -> bool:
-    return assignment is not None and assignment.reason == CHECK_FAILS
-
-
-def _risk(pod: Standing, *, is_last: bool) -> str:
-    if is_last:
-        return "gets the value last, without trying it"
-    return "can undo a right value" if _tries_anyway(pod) else "may not try the value, or can undo a right one"
-
-
-def _describe_failing_check(workload: str, pod: Standing, risk: str) -> str:
-    answer = pod.unwell.replace("; ", ", ")  # doctor takes what follows the first semicolon as the remedy
-    return (
-        f"{workload} {risk}, because its check already fails with the present value ({full_name(pod)}: {answer}); "
-        f"{likely_remedy(pod.unwell) or _ANY_ANSWER}"
-    )
-
-
-def describe_unproven_check(rollout: Rollout, consumers: Consumers) -> list[str]:
-    """Say so if the check of the held workload has no result yet, as right after its pods have started."""
-    held = predicted_roles.held_pods(consumers, rollout)
-    names = {f"{each.namespace}/{each.pod}" for each in held}
-    pods = [pod for pod in rollout.pods if full_name(pod) in names and pod.connected and pod.verifies]
-    with_present_value = [pod for pod in pods if _has_present_value(pod, rollout)]
-    if not with_present_value or combined(map(check_of, pods)) is not Check.UNKNOWN:
-        return []
-    return [
-        f"{predicted_roles.describe_workload(held[0])} can undo a right value, because its check has not passed with "
-        "the present one yet; `safe doctor` shows whether it does"
-    ]
-
-
-def describe_outage(rollout: Rollout, consumers: Consumers) -> list[str]:
-    """Say so if no pod is Ready with the present value, as after its provider has revoked it."""
-    pods = [each for each in consumers.consumers if each.pod and not each.leaving and each.kind not in JOB_KINDS]
-    if consumers.error or not pods:
-        return []
-    # None means that a pod's readiness is unknown, which is no evidence of an outage.
-    if any(pod.ready is not False for pod in pods):
-        return []
-    # A pod that is unready with the new value speaks against that value.
-    if any(pod.connected and (pod.in_canary or pod.started_on_trial) and pod.well is False for pod in rollout.pods):
-        return []
-    return [
-        f"no pod that uses {rollout.name} is Ready, so a canary protects nothing, and an undo would bring the previous "
-        f"value back; to give the new one to all pods now: safe rollout promote {rollout.name}"
-    ]
+    """Return each of the `failing_checks` as a sentence."""
+    return list(map(str, failing_checks(rollout, consumers, namespace)))

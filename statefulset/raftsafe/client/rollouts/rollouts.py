@@ -43,8 +43,9 @@ def account(client: Client, rollout: Rollout, *, thorough: bool = False) -> Roll
     # The user's own list has only running pods, so it does not show that none is expected.
     is_listed = consumers.consumers or (rollout.accounted and not rollout.unused)
     rollout = dataclasses.replace(rollout, unlisted="" if is_listed else consumers.error)
-    if rollout.passed_version and not rollout.canary:
-        rollout = dataclasses.replace(rollout, unproved=evidence.describe_unproved(rollout, consumers))
+    if rollout.verdict is not None and rollout.verdict.outcome == "passed" and not rollout.canary:
+        proofs = {proof.workload: proof.evidence for proof in rollout.verdict.proofs}
+        rollout = dataclasses.replace(rollout, unproved=evidence.describe_unproved(proofs, rollout, consumers))
     rollout = no_pods.with_unstarted(rollout, consumers)
     return no_pods.with_refused(rollout, _grants(client, rollout.name)) if rollout.unused else rollout
 

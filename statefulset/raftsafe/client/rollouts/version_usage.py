@@ -18,11 +18,12 @@ from typing import Any, Final
 
 from raftsafe.client import canaries, merge
 from raftsafe.client.merge import Rollout, full_name
-from raftsafe.client.rollouts import evidence, slow_probes
+from raftsafe.client.rollouts import evidence
 from raftsafe.client.rollouts.kept_values import KeptValues
 from raftsafe.model.api.answers import Sidecar, Standing
 from raftsafe.model.api.answers_consumers import Consumer, Consumers
-from raftsafe.model.api.evidence import SLOW_PROBES, Gap, PodFacts, proof_of
+from raftsafe.model.api.evidence import NOTIFY_KINDS
+from raftsafe.model.canaries import Evidence, Gap
 from raftsafe.model.kube.cut_off import CAUSES
 from raftsafe.terminal import output
 
@@ -58,6 +59,8 @@ class VersionUsage:
     """The values that the newest version has left in use, if it has changed only other fields."""
     slowly_probed: list[str] = field(default_factory=list)
     """The pods whose probes can act later than a canary waits, so that being healthy now proves little."""
+    evidence: dict[str, Evidence] = field(default_factory=dict)
+    """What would show that the newest version is wrong, for each workload (namespace/Kind/name) that uses it."""
     unproved: list[str] = field(default_factory=list)
     """A line for each way in which pods can look healthy although the newest version does not work."""
     undone_versions: Collection[int] = ()
@@ -121,8 +124,10 @@ def usage_of(
     updated = [pod for pod in reporting if _record_version(result, pod, rollout.name, by_pod)]
     listed = evidence.by_pod(consumers or Consumers())
     _record_applications(result, updated, by_pod, listed)
-    result.slowly_probed = slow_probes.unproved_pods(rollout, list(map(full_name, updated)), listed)
-    result.unproved = _describe_unproved(result, rollout, consumers or Consumers())
+    slow = {each.workload for each in rollout.skipped if each.reason == Gap.SLOW_PROBES}
+    result.slowly_probed = [name for name in map(full_name, updated) if name in listed and listed[name].group in slow]
+    result.unproved = canaries.describe_skipped(rollout.skipped) + _describe_init_workloads(listed, rollout)
+    result.unproved += evidence.describe_unproved(result.evidence, rollout, consumers or Consumers())
     for pod in rollout.init_pods:
         if (pod.version or 0) < rollout.version:
             result.unknown.append(_describe_init_pod(pod))
@@ -136,11 +141,11 @@ def usage_of(
     return result
 
 
-def _describe_unproved(result: VersionUsage, rollout: Rollout, consumers: Consumers) -> list[str]:
-    lines = canaries.describe_skipped([each for each in rollout.skipped if each.reason != SLOW_PROBES])
-    if pods := merge.few_pods(result.slowly_probed, evidence.MAX_NAMES_SHOWN):
-        lines.append(f"not proved: that no probe fails in {pods}, whose probes can act later than a canary waits")
-    return lines + evidence.describe_unproved(rollout, consumers)
+def _describe_init_workloads(listed: Mapping[str, Consumer], rollout: Rollout) -> list[str]:
+    """Name the workloads whose pods read an older version once, unless the verdict has named them."""
+    older = {pod.group for pod in listed.values() if pod.init and not (pod.started_with_value or pod.leaving)}
+    names = canaries.name_workloads(sorted(older - {each.workload for each in rollout.skipped}))
+    return [f"not proved: {names} (it has no sidecar)"] if names else []
 
 
 def _record_applications(
@@ -161,7 +166,7 @@ def _record_applications(
             _record_notification_state(result, name, receipt)
         if (consumer is not None and consumer.ready is False) or (pod.pinned and pod.well is False):
             result.unknown.append(f"whether {name} works with version {result.newest}: it is not healthy")
-        if not _record_proof(result, name, _facts_with_newest(pod, receipt, consumer)) and (receipt or pod.notify_kind):
+        if not _record_proof(result, pod, receipt, consumer) and (receipt or pod.notify_kind):
             unproven.append(name)
     if unproven and result.newest > 1:
         result.unknown.append(
@@ -170,25 +175,43 @@ def _record_applications(
         )
 
 
-def _facts_with_newest(pod: Standing, receipt: Sidecar | None, consumer: Consumer | None) -> PodFacts:
-    """Return the facts of a pod that has the newest version. If it is pinned, it has started with that."""
-    facts = evidence.facts_of(pod, consumer)
-    if not facts.notify and receipt is not None and receipt.notified:  # only its receipt shows that it is notified
-        facts = facts._replace(notify="sent")
-    has_started = pod.pinned or (consumer is not None and consumer.started_with_value)
-    return facts._replace(started_with_value=has_started, names_secret=not pod.outside_canary)
+def _notification(pod: Standing, receipt: Sidecar | None, consumer: Consumer | None) -> tuple[str, bool]:
+    """Return how a pod's application is notified, and whether it is checked. An old sidecar does not report that."""
+    if consumer is not None and pod.notify_kind not in NOTIFY_KINDS:
+        return consumer.notify_kind, consumer.verifies
+    was_notified = receipt is not None and bool(receipt.notified)
+    return pod.notify_kind or ("sent" if was_notified else ""), pod.verifies
 
 
-def _record_proof(result: VersionUsage, name: str, facts: PodFacts) -> bool:
+def _evidence_in(pod: Standing, receipt: Sidecar | None, consumer: Consumer | None) -> Evidence:
+    """Return what would show a wrong value in a pod that has the newest version."""
+    notify, verifies = _notification(pod, receipt, consumer)
+    if verifies:
+        return Evidence.CHECK
+    if _has_started_with_newest(pod, consumer):
+        lacks_probe = consumer is not None and (consumer.probes_only_port or not consumer.has_probe)
+        return Evidence.START if lacks_probe else Evidence.PROBE
+    # A probe adds nothing here: a program whose reload fails usually keeps serving with the old value.
+    return Evidence.NOTIFICATION if notify in ("signal", "http", "sent") else Evidence.NONE
+
+
+def _has_started_with_newest(pod: Standing, consumer: Consumer | None) -> bool:
+    """The sidecar of a pod that reloads reports no version at startup, so the store judges by the pod's age."""
+    return pod.pinned or (consumer is not None and consumer.started_with_value)
+
+
+def _record_proof(result: VersionUsage, pod: Standing, receipt: Sidecar | None, consumer: Consumer | None) -> bool:
     """Record how a pod's application has tried the newest version. Return False if it has not."""
-    proof = proof_of(facts)
-    if proof.gap is Gap.UNCHECKED_SIGNAL:
-        result.only_signalled.append(name)
-    if facts.started_with_value:
-        result.grounds.add("started with it" if facts.names_secret else "do not name it as a secret that they read")
-    elif proof.tries:
-        result.grounds.add("passed their health check" if facts.verifies else "were notified")
-    return proof.tries
+    shown_by = _evidence_in(pod, receipt, consumer)
+    if not pod.outside_canary:
+        result.evidence[consumer.group if consumer else f"{pod.namespace}/Pod/{pod.pod}"] = shown_by
+    if shown_by == Evidence.NOTIFICATION and _notification(pod, receipt, consumer)[0] == "signal":
+        result.only_signalled.append(full_name(pod))
+    if _has_started_with_newest(pod, consumer):
+        result.grounds.add("do not name it as a secret that they read" if pod.outside_canary else "started with it")
+    elif shown_by != Evidence.NONE:
+        result.grounds.add("passed their health check" if shown_by == Evidence.CHECK else "were notified")
+    return shown_by != Evidence.NONE
 
 
 def _record_version(result: VersionUsage, pod: Standing, secret: str, receipts: Mapping[str, Sidecar] | None) -> bool:
@@ -261,7 +284,7 @@ def _used_newest_before_loss(pod: Standing, receipt: Sidecar | None, newest: int
     # Use a temporary result to find out whether anything shows that the application was not notified.
     scratch = VersionUsage(newest)
     _record_notification_state(scratch, full_name(pod), receipt)
-    return (pod.version or 0) >= newest and scratch.may_go and proof_of(_facts_with_newest(pod, receipt, None)).tries
+    return (pod.version or 0) >= newest and scratch.may_go and _evidence_in(pod, receipt, None) != Evidence.NONE
 
 
 def _describe_init_pod(pod: Standing) -> str:

@@ -5,30 +5,23 @@ from typing import Final
 
 from raftsafe.cli.doctor.facts import Facts, Unknown
 from raftsafe.cli.doctor.finding import DAY_MS, MAX_NAMED, Finding, few
-from raftsafe.client.canaries import (
-    describe_canary,
-    describe_decision,
-    describe_first_pods,
-    describe_later_start,
-    pending_hint,
-)
+from raftsafe.client.canaries import describe_canary, describe_decision, describe_later_start, describe_way_out
 from raftsafe.model.api.answers import Canary
 from raftsafe.terminal.output import ago
 
-SLOW_RESTART_MS: Final = 360_000
-"""How long a canary may restart pods without a warning. If no pod is restarted, it is undone before that."""
+SLOW_MS: Final = 360_000
+"""How long a canary may stay at one step without a warning."""
 
 
 def _canary_gaps(facts: Facts) -> Iterator[Finding]:
     """Warn about held pods, and workloads in which a wrong value could pass a canary that is in progress."""
     for name, gaps in () if isinstance(facts.canary_gaps, Unknown) else facts.canary_gaps.items():
-        for gap in gaps:
-            problem, _, remedy = gap.partition("; ")
-            yield Finding("canaries", "warn", f"{name}: {problem}", remedy or "keep the old value valid")
+        for problem, remedy in gaps:
+            yield Finding("canaries", "warn", f"{name}: {problem}", remedy)
 
 
 def canaries(facts: Facts) -> Iterator[Finding]:
-    """Warn about canaries that were undone recently, that are paused, or that have waited long for pods to restart."""
+    """Warn about canaries that were undone recently, or that are paused, blocked or slow."""
     if isinstance(facts.canaries, Unknown):
         yield Finding("canaries", "skipped", facts.canaries.why)
         return
@@ -44,22 +37,27 @@ def canaries(facts: Facts) -> Iterator[Finding]:
         yield Finding("canaries", "warn", f"{name}: {describe_canary(canary)}", remedy)
     if more := [name for name, _ in undone[MAX_NAMED:]]:
         yield Finding("canaries", "warn", f"also undone: {few(more)}", "`safe get NAME` shows why")
-    slow = [
-        (name, canary)
-        for name, canary in facts.canaries.items()
-        if canary.is_replacing_pods and not canary.is_paused and facts.now_ms - canary.since_ms >= SLOW_RESTART_MS
-    ]
+    slow = [(name, canary) for name, canary in facts.canaries.items() if _stands_still(canary, facts.now_ms)]
     for name, canary in slow[:MAX_NAMED]:
-        minutes = (facts.now_ms - canary.since_ms) // 60_000
-        awaited = canary.restarting or describe_first_pods(canary)
-        text = f"{name}: the canary has waited {minutes} minutes for new pods of {awaited}"
-        yield Finding("canaries", "warn", text, pending_hint(name, canary))
+        text = f"{name}: {describe_canary(canary)}; its last step was {ago((facts.now_ms - canary.since_ms) / 1000)}"
+        remedy = describe_way_out(name) if canary.is_blocked else f"`safe rollout status {name}` shows its steps"
+        yield Finding("canaries", "warn", text, remedy)
+    if more := [name for name, _ in slow[MAX_NAMED:]]:
+        yield Finding("canaries", "warn", f"also blocked or slow: {few(more)}", "`safe rollout status NAME` shows why")
     paused = list(_paused(facts.canaries, facts.now_ms))
     yield from paused
     if not (undone or slow or paused):
         what = _describe_running(facts.canaries)
         is_any_running = any(canary.state == "running" for canary in facts.canaries.values())
         yield Finding("canaries", "ok", what, note=what if is_any_running else "")
+
+
+def _stands_still(canary: Canary, now_ms: int) -> bool:
+    if canary.state != "running" or canary.is_paused:
+        return False
+    is_watching = any((first.watched_until_ms or 0) > now_ms for first in canary.first_pods)
+    is_slow = now_ms - max(canary.since_ms, canary.not_before_ms or 0) >= SLOW_MS
+    return canary.is_blocked or (canary.is_planned and is_slow and not is_watching)
 
 
 def _paused(listed: Mapping[str, Canary], now_ms: int) -> Iterator[Finding]:

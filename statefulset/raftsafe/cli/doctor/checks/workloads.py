@@ -18,6 +18,7 @@ from raftsafe.client.advice.typos import secret_first
 from raftsafe.client.merge import full_name
 from raftsafe.client.rollouts import notify_checks, present_value
 from raftsafe.client.rollouts.census import Census, is_lost, name_of
+from raftsafe.control.controller.pod_events import canary_waits
 from raftsafe.control.injector.pods import INIT, SIDECAR
 from raftsafe.kube import pod_status
 from raftsafe.model import grants
@@ -201,6 +202,7 @@ def _check_not_started(facts: Facts, connected: Collection[str]) -> Iterator[Fin
         return
     pending = () if isinstance(facts.installed.pending_pods, Unknown) else facts.installed.pending_pods
     down = outages.down_nodes(facts)
+    in_canary = canary_waits.waiting_workloads(() if isinstance(facts.canaries, Unknown) else facts.canaries.values())
     for pod, last_log_line in pending:
         name = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
         # Skip a pod whose sidecar is connected, that is not scheduled yet, or whose Kubernetes node is down.
@@ -210,8 +212,9 @@ def _check_not_started(facts: Facts, connected: Collection[str]) -> Iterator[Fin
             yield _blocked_finding(name, policy, "does not start")
             continue
         age = facts.now_ms - pod_status.ms(pod["metadata"]["creationTimestamp"])
-        # The log's last line counts as a problem only once the pod has had time to start.
-        if problem := pod_status.problem(pod) or (last_log_line if age > STARTUP_GRACE_MS else ""):
+        # The log's last line counts as a problem only once the pod has had time to start, and may not have to wait.
+        is_overdue = age > STARTUP_GRACE_MS and canary_waits.workload_name(pod["metadata"]) not in in_canary
+        if problem := pod_status.problem(pod) or (last_log_line if is_overdue else ""):
             container = _blocking_container(pod, problem)
             remedy = (
                 _image_remedy(facts, pod)
@@ -384,7 +387,7 @@ def _check_health(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Finding]
         what = f"{len(pods)} unhealthy, perhaps because the check is broken: {few(pods)}"
         yield Finding("sidecars", "FAIL", what, f"{remedy}; if a new value is wrong: `safe rollback NAMESPACE/NAME`")
     if applications:
-        what = f"{len(applications)} unhealthy since the files changed: {few(applications)}"
+        what = f"{len(applications)} unhealthy with the values that they have: {few(applications)}"
         remedy = "if a new value is wrong: `safe rollback NAMESPACE/NAME`; `safe sidecars` shows what each pod holds"
         yield Finding("sidecars", "FAIL", what, remedy)
     for described, remedy in applier_pods[:MAX_NAMED]:

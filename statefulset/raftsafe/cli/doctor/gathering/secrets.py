@@ -9,6 +9,7 @@ from raftsafe.client import appliers, canaries, expiries, login_risks, quotas, r
 from raftsafe.client.errors import ClientError
 from raftsafe.client.http import Client
 from raftsafe.client.rollouts import evidence, rollouts
+from raftsafe.client.rollouts.plan import Remark
 from raftsafe.model.api.answers import Canary
 
 
@@ -34,12 +35,12 @@ def read(client: Client, namespace: str) -> dict[str, Any]:
     return facts
 
 
-def _canary_gaps(client: Client, listed: dict[str, Canary] | Unknown) -> dict[str, list[str]]:
+def _canary_gaps(client: Client, listed: dict[str, Canary] | Unknown) -> dict[str, list[Remark]]:
     """Find the held pods of the first few running canaries, and how a wrong value could pass. Raises ClientError."""
     running = [] if isinstance(listed, Unknown) else [name for name in listed if listed[name].state == "running"]
     found = {}
     for name in running[: evidence.MAX_NAMES_SHOWN]:
         rollout = rollouts.ask(client, name)
-        gaps = evidence.describe_gaps(rollout, evidence.ask_consumers(client, name))
-        found[name] = evidence.describe_held(rollout) + gaps
+        gaps = evidence.gaps(rollout, evidence.ask_consumers(client, name))
+        found[name] = evidence.held_pods(rollout) + gaps
     return found
