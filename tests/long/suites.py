@@ -45,7 +45,7 @@ SUITES: Final = (
     *map(Suite, ("exhaustive", "mutation", "daytwo", "delivery", "canary", "rotation", "soak", "upgrade")),
     Suite("lowest"),
     Suite("benchmarks", installers=(LAB,)),
-    *(Suite(f"bench-{name}", "--quick", (LAB,)) for name in ("control", "admissions", "startup", "api")),
+    *(Suite(f"bench-{name}", "--quick", (LAB,)) for name in ("control", "admissions", "startup", "canary", "api")),
     Suite("bench-instructions", "--quick", ("tests/bench/install-valgrind",)),
     Suite("bench-beside", "--quick"),
 )
