@@ -110,7 +110,7 @@ def consumers(
     metadata = {"labels": {"case": name}, "annotations": annotations}
     kind = {Way.JOB: "Job", Way.TWO: "StatefulSet"}.get(way, "Deployment")
     documents = [_object("v1", "ServiceAccount", name), _workload(kind, name, metadata, pod, **spec)]
-    if way == Way.TWO:  # this one is restarted first, and works with any value
+    if way == Way.TWO:  # this one works with any value
         unaffected = _pod([_container("app", _BACKEND, _listens(PORT))], name)
         documents.append(_workload("Deployment", f"front-{name}", metadata, unaffected, **spec))
     return documents

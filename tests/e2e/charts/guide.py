@@ -133,8 +133,6 @@ class Release:
     def change(self) -> None:
         self.shell(self.page.change, stdin=NEW_PASSWORD)
         self.password = NEW_PASSWORD.encode()
-        if self.chart.replicas > 1:
-            self.pods += 1  # the canary replaces one pod before it restarts them all
         self.require_one_rollout(injected=True)
 
     def upgrade(self) -> None:

@@ -21,6 +21,10 @@ def assert_contained(release: Release, key: str, run: Run, hold: bool) -> None:
         assert run.failures[KEY_REJECTED] > 0
 
 
+def assert_rolled_once(release: Release, revisions_before: dict[str, int]) -> None:
+    assert release.revisions() == {name: revision + 1 for name, revision in revisions_before.items()}
+
+
 def assert_all_have(release: Release, key: str) -> None:
     """The Deployments must have it as soon as the pipeline has ended. Only their old pods may still be terminating."""
     assert release.have_all_started(key)

@@ -132,14 +132,21 @@ class Release(Environment):
         own_calls = [call for call in self._provider.calls if call.namespace == self.namespace]
         return [call.status == HTTPStatus.OK for call in own_calls if call.workload != "web"]
 
-    def keys_seen(self) -> set[str]:
-        return {start.value for start in self._starts.all()}
+    def keys_seen(self, uids: set[str] | None = None) -> set[str]:
+        """Return the keys with which processes have started, in all pods or in those with these UIDs."""
+        return {start.value for start in self._starts.all() if uids is None or start.uid in uids}
 
     def pods_with(self, key: str, workload: str = "web") -> list[Pod]:
         """Return a Deployment's existing pods whose process has this key."""
         keys = self._starts.latest()
         pods = [pod for pod in self.pods.existing if pod["metadata"]["labels"]["app"] == workload]
         return [pod for pod in pods if keys.get(pod["metadata"]["uid"]) == key]
+
+    def revisions(self) -> dict[str, int]:
+        """Return the revision of each Deployment, which every rollout raises by one."""
+        listed = self.store.lab.get("-n", self.namespace, "deployments")["items"]
+        metadata = [deployment["metadata"] for deployment in listed]
+        return {each["name"]: int(each["annotations"]["deployment.kubernetes.io/revision"]) for each in metadata}
 
     def wait_until_tried(self, key: str) -> None:
         until(lambda: self.reach(key)["web"], f"a web server starts with {key}")

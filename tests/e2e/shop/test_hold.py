@@ -14,7 +14,7 @@ from ...lab.host import LabError
 from ..applications.pods import is_ready
 from . import sharing
 from .environment import PASSED, UNDONE, Environment, until
-from .outcomes import assert_all_have, assert_contained, assert_nothing_failed
+from .outcomes import assert_all_have, assert_contained, assert_nothing_failed, assert_rolled_once
 from .release import WEB_REPLICAS, Release, Source, verify
 from .shop import Shop
 from .traffic import PROVIDER_DOWN
@@ -63,6 +63,7 @@ def test_wrong_key(shop: Shop, source: Source, name: str, hold: bool):
 def test_right_key(shop: Shop, source: Source, name: str, hold: bool):
     release = shop.install(name, source, verify(hold=hold))
     key = release.right_key()
+    revisions = release.revisions()
 
     with sharing.calm_store(shop.lab), release.measured("a right key"):
         if source == Source.PUT:
@@ -76,11 +77,12 @@ def test_right_key(shop: Shop, source: Source, name: str, hold: bool):
     assert status.stdout.splitlines()[-1].startswith("passed")
     assert_all_have(release, key)
     assert_nothing_failed(release)
+    assert_rolled_once(release, revisions)
 
 
 @pytest.mark.usefixtures("only_with_hold")
-def test_without_warm_up_a_key_passes_within_helms_default_timeout(shop: Shop):
-    release = shop.install("production", Source.SAFESECRET, verify(hold=True), web={"warmUpSeconds": 0})
+def test_a_key_passes_within_helms_default_timeout(shop: Shop):
+    release = shop.install("production", Source.SAFESECRET, verify(hold=True))
     key = release.right_key()
     release.seal(key)
 
