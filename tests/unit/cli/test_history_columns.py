@@ -5,10 +5,11 @@ import json
 import pytest
 from msgspec import UNSET
 
-from raftsafe.cli.history_columns import describe_author, describe_changes
+from raftsafe.cli.history_columns import describe_author, describe_changes, describe_verdict
 from raftsafe.model.api.answers import Author, FieldChanges, Version
 from raftsafe.node.kube.reviews import User
 
+from ...fakes.answers import made
 from .node_view import NAME, kubernetes
 
 __all__ = ["kubernetes"]  # fixtures
@@ -44,6 +45,20 @@ def test_author(author, text):
 )
 def test_changes(changes, text):
     assert describe_changes(Version(version=3, created_ms=0, fields=(), changes=changes)) == text
+
+
+@pytest.mark.parametrize(
+    ("verdict", "text"),
+    [
+        ({"outcome": "passed"}, "passed"),
+        ({"outcome": "passed", "gaps": [{"workload": "a/Job/b", "reason": "job"}]}, "passed in part"),
+        ({"outcome": "undone", "cause": "check_failed", "detail": "any\nwords"}, "undone (check failed)"),
+        ({"outcome": "undone", "cause": "unknown", "detail": "any words"}, "undone"),
+        ({"outcome": "untried", "waiver": "promoted"}, "untried (promoted)"),
+    ],
+)
+def test_verdict(verdict, text):
+    assert describe_verdict(made(Version, verdict=verdict)) == text
 
 
 def test_a_user_name_cannot_control_the_terminal(safe, server, monkeypatch):

@@ -5,6 +5,7 @@ import subprocess
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
 from rich.console import Console
 
 from raftsafe.dev import view
@@ -79,8 +80,9 @@ def with_canary(state: str, version: int, **second_pod: Any) -> view.Snapshot:
     """Return two pods with a health check, of which web-2 is or was in the canary of version 2."""
     checked = {"namespace": "demo", "verifies": True, "index": 9, "told": 9, "unwell": "", "placed": {"demo/key": 1}}
     why = "demo/web-2: the answer was 503" if state == "undone" else ""
-    canary = made(Canary, version=2, wave=1, waves=3, state=state, why=why)
-    secret = made(Secret, name="demo/key", version=version, grants=["demo/web"], deleted=False, canary=canary)
+    canary = made(Canary, version=2, wave=1, waves=2, state=state, why=why)
+    ended = {"verdict": {"version": 2, "outcome": "undone", "pod": "demo/web-2"}} if state == "undone" else {}
+    secret = made(Secret, name="demo/key", version=version, grants=["demo/web"], deleted=False, canary=canary, **ended)
     pods = {"web": report(pod="web", **checked), "web-2": report(pod="web-2", **checked | second_pod)}
     return dataclasses.replace(SNAPSHOT, sidecars=pods, secrets=(secret,), more=False)
 
@@ -95,8 +97,17 @@ def test_the_picture_shows_a_pod_that_fails_its_canary() -> None:
     assert last_rows(with_canary("running", 2, unwell="the answer was 503", **on_trial)) == [
         "web safe-1 demo/key@1 healthy",
         "web-2 safe-1 demo/key@2 FAILING",
-        "demo/key 2 (canary, wave 1 of 3) demo/web",
+        "demo/key 2 (canary, in its first pods) demo/web",
     ]
+
+
+@pytest.mark.parametrize(
+    ("state", "shown"),
+    [({"is_blocked": True}, "BLOCKED"), ({"pause": "paused"}, "paused"), ({"wave": 2}, "in all pods")],
+)
+def test_the_picture_shows_where_a_canary_stands(state: dict[str, Any], shown: str) -> None:
+    canary = made(Canary, **{"state": "running", "wave": 1, "waves": 2} | state)
+    assert view.describe_version(made(Secret, version=2, canary=canary)) == f"2 (canary, {shown})"
 
 
 def test_an_undo_and_its_pod_stay_in_the_picture_and_get_one_line() -> None:

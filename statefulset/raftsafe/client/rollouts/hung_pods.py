@@ -58,8 +58,7 @@ def find(history: History, pods: Sequence[PodHealth], uses: Mapping[str, Use]) -
 
 
 def _may_have_joined(pod: PodHealth, canary: Canary | None, version: int) -> bool:
-    """Only the last canary is known. Before its release, only its first pods had the version."""
+    """Only the last canary is known. Unless it was released, it names a pod that had the version."""
     if canary is None or canary.version != version:
         return False
-    first_pods = {canary.pod, *(first.pod for first in canary.first_pods)}
-    return canary.wave > 1 or f"{pod.namespace}/{pod.name}" in first_pods
+    return canary.wave > 1 or canary.pod == f"{pod.namespace}/{pod.name}"

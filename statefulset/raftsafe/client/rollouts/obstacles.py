@@ -44,7 +44,8 @@ class Obstacles:
             return []
         self._next_lookup = now + _INTERVAL_SECONDS
         since_ms = time.time() * 1000 - _MAX_RETRY_MS
-        if rollout.canary is not None:
+        # Noting that a pod is overdue is a step of the canary, but the Event that explains it is older.
+        if rollout.canary is not None and not any(first.obstacle == Gap.NO_POD for first in rollout.first_pods):
             since_ms = max(since_ms, rollout.canary.since_ms - _CLOCK_SKEW_MS)
         lines = []
         for namespace in sorted({workload.partition("/")[0] for workload in workloads} - {HIDDEN}):

@@ -83,9 +83,8 @@ def _remedy(first: FirstPod, gap: str) -> str:
     if gap == Gap.PAUSED and kind == "Deployment":
         return f"run `{kubectl} rollout resume deployment/{shell.names(name)}`"
     if gap == Gap.UNREADY_POD and first.blocking_pod:
-        return (
-            f"if that pod needs the new value to recover, run `{delete_command(first.namespace, first.blocking_pod)}`"
-        )
+        delete = delete_command(first.namespace, first.blocking_pod.rpartition("/")[2])
+        return f"if that pod needs the new value to recover, run `{delete}`"
     if gap in (Gap.NO_POD, Gap.UNREADY_POD):
         return f"`{kubectl} get pods` and `{kubectl} get events` show why"
     return REMEDIES.get(gap, "keep the old value valid until it has run with the new one")

@@ -3,8 +3,8 @@
 from types import SimpleNamespace
 
 import pytest
-
 from raftsafe.cli.advice.canary_advice import ClusterView, PodDetails, advise
+
 from raftsafe.cli.advice.canary_notes import view_cluster
 from raftsafe.client.merge import Rollout
 from raftsafe.install import manifests

@@ -8,8 +8,10 @@ import pytest
 
 from raftsafe.cli.doctor.facts import Facts, Unknown
 from raftsafe.cli.doctor.findings import examine
+from raftsafe.model.api.answers import Canary
 from raftsafe.sidecar.link.stream import describe_error
 
+from ....fakes.answers import made
 from .healthy import NOW, facts, installed, levels, node, pod, said, sidecar
 
 NO_STORE = {"nodes": Unknown("no pod runs"), "sidecars": Unknown("no pod runs")}
@@ -121,3 +123,14 @@ def test_a_client_must_not_outrank_the_store(members: int, control: int, level: 
     for each in (*cluster.pods, *cluster.control):
         each["spec"]["priority"] = control if each in cluster.control else members
     assert levels(facts(installed=cluster), "priority") == [level]
+
+
+@pytest.mark.parametrize(("workload", "wave", "level"), [("web", 1, "ok"), ("web", 2, "FAIL"), ("other", 1, "FAIL")])
+def test_a_new_pod_that_waits_for_a_first_pod_is_no_failure(workload: str, wave: int, level: str) -> None:
+    ((new, log),) = waiting("waiting: a first pod tries a new value (canary_wait)", nodeName="m1")
+    owner = {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "web", "controller": True}
+    new["metadata"] |= {"ownerReferences": [owner], "creationTimestamp": ago(600)}
+    plan = [{"workload": f"shop/StatefulSet/{workload}"}]
+    canary = made(Canary, state="running", wave=wave, waves=2, first_pods=plan)
+    found = facts(installed=installed(pending_pods=[(new, log)]), canaries={"shop/db": canary})
+    assert levels(found, "sidecars") == [level]

@@ -253,7 +253,7 @@ def test_pod_that_waits_for_a_secret_is_reported_with_a_remedy(verdict: dict[str
 
 
 def test_paused_canary_is_named_with_both_commands_and_is_no_stall() -> None:
-    waiting = {"state": "running", "pause": "paused", "restarting": "shop/web", "since_ms": NOW - 9 * DAY_MS}
+    waiting = {"state": "running", "pause": "paused", "since_ms": NOW - 9 * DAY_MS}
     found = facts(canaries={"shop/db": made(Canary, **waiting)})
     assert levels(found, "canaries") == ["warn"]
     for text in ("paused", "9 days ago", "safe rollout resume shop/db", "safe rollout undo shop/db"):
@@ -299,10 +299,19 @@ def test_init_container_that_lacks_a_granted_secret_is_reported() -> None:
 
 @pytest.mark.parametrize(("minutes", "level"), [(4, "ok"), (7, "warn")])
 def test_canary_that_waits_long_for_new_pods_gets_a_warning(minutes: int, level: str) -> None:
-    canary = made(Canary, state="running", restarting="shop/web", since_ms=NOW - minutes * 60_000)
+    canary = made(Canary, state="running", is_planned=True, wave=1, waves=2, since_ms=NOW - minutes * 60_000)
     found = facts(canaries={"shop/db": canary})
     assert levels(found, "canaries") == [level]
-    assert ("Pending" in said(found, "canaries")) == (level == "warn")
+    assert ("safe rollout status shop/db" in said(found, "canaries")) == (level == "warn")
+
+
+def test_blocked_canary_is_named_at_once_with_its_obstacle_and_the_way_out() -> None:
+    web = {"workload": "shop/Deployment/web", "obstacle": "restarts_off", "is_required": True}
+    plan = {"is_planned": True, "is_blocked": True, "first_pods": [web], "wave": 1, "waves": 2}
+    found = facts(canaries={"shop/db": made(Canary, state="running", since_ms=NOW, **plan)})
+    assert levels(found, "canaries") == ["warn"]
+    for text in ("blocked: Deployment shop/web cannot be restarted", "safe rollout promote shop/db"):
+        assert text in said(found, "canaries")
 
 
 def test_expiring_ca_is_not_also_reported_as_no_certificate_seen() -> None:

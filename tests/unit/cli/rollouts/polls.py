@@ -1,5 +1,6 @@
 """Builds the polls of a rollout, and runs `safe rollout status` over them with a simulated clock."""
 
+import dataclasses
 from types import SimpleNamespace
 
 import pytest
@@ -7,9 +8,11 @@ from click.testing import CliRunner
 
 from raftsafe.cli import options
 from raftsafe.cli.commands import rollout
+from raftsafe.cli.rollouts import status
 from raftsafe.client.merge import Rollout
 from raftsafe.client.rollouts import evidence, gather_crashes, rollouts
-from raftsafe.model.api.answers import Canary, CanaryWorkload, Standing
+from raftsafe.model.api import routes
+from raftsafe.model.api.answers import Canary, CanaryVerdict, History, Standing
 from raftsafe.model.api.answers_consumers import Consumers
 
 from ....fakes.answers import made
@@ -31,53 +34,53 @@ def new(name, on_trial=True):
     return pod(name, 2, pinned=True, in_use=2, tries_at_startup=True, started_on_trial=on_trial, in_canary=on_trial)
 
 
-def running(pods, reason="", seconds=0, *, passed=False, **canary):
-    waiting = [made(CanaryWorkload, workload=WEB, reason=reason, seconds=seconds)] if reason else []
-    canary = made(Canary, **{"version": 2, "before": 1, "wave": 1, "waves": 3, "state": "running", **canary})
-    return Rollout(NAME, 2, pods, [], canary=canary, waiting=waiting, has_passed_a_stage=passed)
+def first(step, name="", **fields):
+    """Return an entry of a plan. By default, it is that of a workload that is restarted, and has a probe."""
+    return {"workload": WEB, "step": step, "pod": name and f"shop/{name}", "evidence": "probe", **fields}
 
 
-def wave(number, members, reason="", seconds=0, verifies=True):
-    pods = [
-        pod(f"web-{index}", 1 + (index < members), in_canary=index < members, well=True, verifies=verifies)
-        for index in range(3)
-    ]
-    return running(pods, reason, seconds, passed=number > 1 and verifies, wave=number, pod="shop/web-0")
+def running(pods, *plan, **canary):
+    known = {"version": 2, "before": 1, "wave": 1, "waves": 2, "state": "running", "is_planned": bool(plan)}
+    return Rollout(NAME, 2, pods, [], canary=made(Canary, **known | canary, first_pods=plan))
 
 
-def first_pod(pods, reason, seconds=0, evict=""):
-    return running(pods, reason, seconds, first_pods=[{"workload": WEB, "evict": evict}])
+def verdict(outcome, version=2, **fields):
+    proofs = [{"workload": WEB, "evidence": "probe"}] if outcome == "passed" else []
+    return made(CanaryVerdict, version=version, outcome=outcome, proofs=proofs, **fields)
 
 
-def restart(pods, reason, seconds=0):
-    return running(pods, reason, seconds, passed=True, restarting="shop/web", restart_stage="all")
+def undone(pods, version=2, **fields):
+    """Return the poll after an undo. Its sentence must not be printed, because the verdict has the facts."""
+    canary = made(Canary, version=version, before=version - 1, state="undone", why="the node's own sentence")
+    return Rollout(NAME, version + 1, pods, [], canary=canary, verdict=verdict("undone", version, **fields))
 
 
 KEPT = [old("web-b"), old("web-c")]
 FIRST_POD = [
-    running([old("web-a"), *KEPT]),
-    first_pod([old("web-a"), *KEPT], "not_evicted", evict="web-a"),
-    first_pod(KEPT, "pending", evict="web-a"),
-    first_pod([*KEPT, new("web-d")], "pending"),
-    first_pod([*KEPT, new("web-d")], "starting"),
+    running(KEPT),
+    running(KEPT, first("wanted")),
+    running([*KEPT, new("web-d")], first("starting", "web-d")),
+    running([*KEPT, new("web-d")], first("checking", "web-d")),
 ]
-WAVES = [wave(1, 1), wave(2, 2), wave(3, 3)]
 EVERYWHERE = Rollout(NAME, 2, [pod(f"web-{index}", 2) for index in range(3)], [])
+PASSED = dataclasses.replace(EVERYWHERE, verdict=verdict("passed"))
 
 
 @pytest.fixture
 def wait(monkeypatch):
     """Return a function that runs the command over some polls, and returns its exit code and its lines."""
 
-    def run(polls, *arguments):
-        slept, polls = [], list(polls)
-        monkeypatch.setattr(options, "client", lambda timeout: _NoClient())
+    def run(polls, *arguments, history=()):
+        slept = run.slept = []
+        polls = list(polls)
+        monkeypatch.setattr(options, "client", lambda timeout: _NoClient(history))
         monkeypatch.setattr(rollouts, "ask", lambda client, name: polls.pop(0) if len(polls) > 1 else polls[0])
         monkeypatch.setattr(rollouts, "account", lambda client, polled: polled)
         monkeypatch.setattr(evidence, "ask_consumers", lambda client, name: Consumers(error="not listed"))
         monkeypatch.setattr(gather_crashes, "of_rollout", lambda client, polled: [])
         clock = SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append, time=lambda: sum(slept))
         monkeypatch.setattr(rollout, "time", clock)
+        monkeypatch.setattr(status, "time", clock)
         done = CliRunner().invoke(rollout.status, [NAME, *(arguments or ["--wait"])], catch_exceptions=False)
         return done.exit_code, done.output.splitlines()
 
@@ -87,8 +90,13 @@ def wait(monkeypatch):
 class _NoClient:
     connection = SimpleNamespace(tunnel=None)
 
+    def __init__(self, verdicts):
+        self._history = made(History, versions=[{"version": each.version, "verdict": each} for each in verdicts])
+
     def get(self, route, name, query):
-        """The command reads the secret at the end, to see whether a rotation has further steps."""
+        """At the end, the command reads the verdicts on older versions, and whether a rotation has further steps."""
+        if route is routes.HISTORY:
+            return SimpleNamespace(data=self._history)
         return SimpleNamespace(data=SimpleNamespace(rotation=None))
 
     def __enter__(self):

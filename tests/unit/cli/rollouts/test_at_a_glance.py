@@ -9,13 +9,10 @@ from msgspec.structs import replace
 
 from raftsafe.cli import prose
 from raftsafe.client.merge import Rollout
-from raftsafe.model.api.answers import Canary
-from raftsafe.node.canaries.holds import with_hold
-from raftsafe.node.canaries.undo import Undo
 
 from ....checkout import ROOT
-from ....fakes.answers import made
-from .polls import EVERYWHERE, NAME, WEB, first_pod, new, old, pod, restart, running, wait
+from . import polls
+from .polls import EVERYWHERE, NAME, PASSED, WEB, first, new, old, pod, running, wait
 
 __all__ = ["wait"]  # a fixture
 
@@ -29,22 +26,20 @@ def held(answer, name=POD):
     return replace(new(name), holds=True, held=answer, held_version=2)
 
 
-HOLD = [
-    running(OLD_PODS),
-    running(OLD_PODS, "not_restarted", first_pods=[{"workload": WEB, "restart": "web-a"}]),
-    first_pod([*OLD_PODS, held(REFUSED)], "starting"),
-]
+def holding(pods, step, **canary):
+    entry = first(step, "" if step == "wanted" else POD, way="hold", evidence="check", watched_until_ms=91_000)
+    return running(pods, entry, **canary)
 
 
-def undone(cause=REJECTED, **failed_pod):
-    """Return the poll after the undo, with the reason in the leader's own words."""
+HOLD = [running(OLD_PODS), holding(OLD_PODS, "wanted"), holding([*OLD_PODS, held(REFUSED)], "starting")]
+
+
+def undone(cause="check_failed", detail=REJECTED, **failed_pod):
     name = f"shop/{POD}"
-    seen = SimpleNamespace(holds=SimpleNamespace(answers={name: REJECTED}))
-    why = with_hold(Undo(f"{name}: {cause}", name), seen).why
     others = [replace(each, version=3, in_use=3) for each in OLD_PODS]
     failed = replace(held(REJECTED), version=3, started_on_trial=False, in_canary=False)
-    canary = made(Canary, version=2, before=1, state="undone", why=why)
-    return Rollout(NAME, 3, [*others, replace(failed, **failed_pod)], [], canary=canary, restarting=[name])
+    poll = polls.undone([*others, replace(failed, **failed_pod)], cause=cause, pod=name, detail=detail, was_held=True)
+    return dataclasses.replace(poll, restarting=[name])
 
 
 def as_in_readme(lines):
@@ -53,7 +48,7 @@ def as_in_readme(lines):
 
 @pytest.mark.parametrize("failed_pod", [{}, {"connected": False, "counts": False, "reason": "disconnected"}])
 def test_the_readme_shows_a_whole_undo(wait, failed_pod):
-    code, lines = wait([*HOLD, first_pod([*OLD_PODS, held(REJECTED)], "starting"), undone(**failed_pod)])
+    code, lines = wait([*HOLD, holding([*OLD_PODS, held(REJECTED)], "checking"), undone(**failed_pod)])
     readme = (ROOT / "README.md").read_text("utf-8")
     (shown,) = re.findall(r"^\$ safe rollout status .* --wait\n([^`]*)```", readme, re.MULTILINE)
     assert code == 1
@@ -61,9 +56,9 @@ def test_the_readme_shows_a_whole_undo(wait, failed_pod):
     assert max(map(len, shown.splitlines())) <= 100
 
 
-def test_an_undo_for_another_cause_keeps_the_answer_of_the_check(wait):
-    _, lines = wait([undone("it crashed")])
-    assert lines[1:3] == ["cause: it crashed", f"its last check: {REJECTED}"]
+def test_a_held_pod_that_has_crashed_is_not_said_to_fail_its_check(wait):
+    _, lines = wait([undone("crashed", "container web exited with code 1")])
+    assert lines[1] == "cause: it crashed: container web exited with code 1"
 
 
 @pytest.mark.parametrize(("options", "answer"), [(["--timeout", "1"], REJECTED), (["--wait"], "")])
@@ -75,23 +70,14 @@ def test_pod_with_the_undone_version_is_listed_without_wait_or_if_it_is_not_held
 
 def test_a_pass_names_one_held_pod_and_ends_with_the_next_command(wait):
     verified = replace(new(POD), holds=True, verified=True)
-    polls = [
-        *HOLD,
-        first_pod([*OLD_PODS, verified], "observed", 89),
-        restart([*OLD_PODS, verified, held(REFUSED, "web-e")], "starting"),
-        restart([verified, new("web-e"), new("web-f")], "observed", 89),
-        dataclasses.replace(EVERYWHERE, passed_version=2),
-    ]
-    code, lines = wait(polls)
+    released = holding([*OLD_PODS, verified, held(REFUSED, "web-e")], "passed", wave=2)
+    code, lines = wait([*HOLD, holding([*OLD_PODS, verified], "watched"), released, PASSED])
     assert code == 0
     assert lines[2:] == [
         f"first pod: shop/{POD} is held, and not Ready until its check passes",
-        f"first pod: shop/{POD} is Ready, and must stay healthy for about 90 s",
-        f"shop/{POD} has passed its check with version 2",
-        "to skip the rest if the old value is revoked: safe rollout promote shop/db --if-version 2",
+        f"first pod: shop/{POD} is healthy, and must stay so for about 90 s",
         f"first pod: shop/{POD} has passed",
-        "all pods: restarting Deployment shop/web",
-        "all pods: the new pods of Deployment shop/web must stay healthy for about 90 s",
+        "all pods: they get it now, and a failure before their rollout has ended still undoes it",
         "shop/db version 2: 3 of 3 pods have it",
         "passed: pods stayed healthy. Before you revoke the old value: safe history shop/db --pods",
     ]

@@ -1,15 +1,11 @@
-"""Which pods `safe rollout resume --check` checks, and when a result counts. Each check ends at the time 10."""
-
-import dataclasses
+"""Which pods `safe rollout resume --check` checks, and when a result counts."""
 
 import pytest
-from msgspec import UNSET
 from msgspec.structs import replace
 
 from raftsafe.cli.rollouts.check_results import FailedCheck, NoPod, Passed, Results, Target
-from raftsafe.cli.rollouts.summary import summarize
 from raftsafe.client.merge import Rollout
-from raftsafe.model.api.answers import HIDDEN, CanaryWorkload, Pause, PausedWorkload, Standing, blamed_namespace
+from raftsafe.model.api.answers import HIDDEN, Pause, PausedWorkload, Standing
 
 from ....fakes.answers import made
 
@@ -19,21 +15,18 @@ NO_WEB = PausedWorkload(workload=WEB.workload)
 NO_WORKER = PausedWorkload(workload=WORKER.workload)
 
 
-def paused(*workloads: PausedWorkload, complete: bool = True, age_ms: int = 500, connected: bool = True) -> Rollout:
+def paused(*workloads: PausedWorkload, complete: bool = True, **standing: object) -> Rollout:
     names = tuple(each.pod for each in workloads if each.pod)
-    pods = [made(Standing, namespace="shop", pod=name.partition("/")[2], connected=connected) for name in names]
-    pause = Pause(pods=names, complete=complete, workloads=workloads, age_ms=age_ms)
+    reported = {"namespace": "shop", "connected": True, "version": 2} | standing
+    pods = [made(Standing, pod=name.partition("/")[2], **reported) for name in names]
+    pause = Pause(pods=names, complete=complete, workloads=workloads)
     return Rollout(name="shop/key", version=2, pods=pods, absent=[], failures=[], pause=pause)
 
 
-def from_old_store(rollout: Rollout) -> Rollout:
-    return dataclasses.replace(rollout, pause=replace(rollout.pause, workloads=UNSET, age_ms=None))
-
-
 def check(results: Results, rollout: Rollout, exit_code: int) -> str:
-    target = results.next_step(rollout, 9)
+    target = results.next_step(rollout)
     assert isinstance(target, Target)
-    results.add(target, exit_code, 10)
+    results.add(target, exit_code)
     return target.pod
 
 
@@ -41,18 +34,23 @@ def test_each_pod_is_checked_when_it_is_ready_and_all_must_pass():
     results = Results([])
     early = paused(WEB, NO_WORKER, complete=False)
     assert check(results, early, 0) == WEB.pod
-    assert results.next_step(early, 11) is None
+    assert results.next_step(early) is None
     assert check(results, paused(WEB, WORKER), 0) == WORKER.pod
-    assert results.next_step(paused(WEB, WORKER), 11) == Passed(unchecked=())
+    assert results.next_step(paused(WEB, WORKER)) == Passed(unchecked=())
 
 
-def test_failure_does_not_wait_for_other_workloads_and_begins_with_its_pod():
+def test_failure_does_not_wait_for_other_workloads():
     results = Results([])
     early = paused(WEB, NO_WORKER, complete=False)
     check(results, early, 7)
-    failure = results.next_step(early, 11)
+    failure = results.next_step(early)
     assert failure == FailedCheck(WEB.pod, 7)
-    assert blamed_namespace(failure.why) == "shop"
+
+
+def test_the_stored_reason_names_no_pod_of_another_namespace():
+    failure = FailedCheck(WEB.pod, 7)
+    assert WEB.pod in failure.stored_reason("shop/key")
+    assert "shop" not in failure.stored_reason("platform/key")
 
 
 @pytest.mark.parametrize(
@@ -62,24 +60,24 @@ def test_failure_does_not_wait_for_other_workloads_and_begins_with_its_pod():
 def test_only_the_named_workload_is_checked_and_the_other_is_named(option, rollout):
     results = Results([option])
     assert check(results, rollout, 0) == WEB.pod
-    assert results.next_step(rollout, 11) == Passed(unchecked=(WORKER.workload,))
+    assert results.next_step(rollout) == Passed(unchecked=(WORKER.workload,))
 
 
 @pytest.mark.parametrize("option", ["web", "work", "other/worker", "StatefulSet/worker"])
 def test_each_named_workload_needs_a_pod(option):
     results = Results(["worker", option])
     check(results, paused(WORKER, NO_WEB), 0)
-    assert results.next_step(paused(WORKER, NO_WEB, complete=False), 11) is None
-    assert results.next_step(paused(WORKER, NO_WEB), 11) == NoPod()
+    assert results.next_step(paused(WORKER, NO_WEB, complete=False)) is None
+    assert results.next_step(paused(WORKER, NO_WEB)) == NoPod()
 
 
 def test_spared_and_hidden_workloads_count_as_unchecked():
     hidden = PausedWorkload(workload=f"{HIDDEN}/a", pod=f"{HIDDEN}/b")
     results = Results([])
-    assert results.next_step(paused(hidden), 9) == NoPod()
+    assert results.next_step(paused(hidden)) == NoPod()
     rollout = paused(hidden, WORKER, NO_WEB)
     assert check(results, rollout, 0) == WORKER.pod
-    assert results.next_step(rollout, 11) == Passed(unchecked=(hidden.workload, WEB.workload))
+    assert results.next_step(rollout) == Passed(unchecked=(hidden.workload, WEB.workload))
 
 
 @pytest.mark.parametrize("first_code", [0, 1])
@@ -87,41 +85,44 @@ def test_spared_and_hidden_workloads_count_as_unchecked():
 def test_successor_decides_for_a_pod_that_was_removed_during_its_check(name, first_code):
     results = Results(["web"])
     check(results, paused(WEB), first_code)
-    assert results.next_step(paused(WEB, age_ms=20_000), 25) is None, "this list is from before the check ended"
-    assert results.next_step(paused(NO_WEB), 30) is None
+    results.keep_only(running=())
+    assert results.next_step(paused(WEB)) is None, "the plan still names the pod"
+    assert results.next_step(paused(NO_WEB)) is None
     later = paused(replace(WEB, pod=name, uid="3"))
     assert check(results, later, 1 - first_code) == name
     expected = Passed(unchecked=()) if first_code else FailedCheck(name, 1)
-    assert results.next_step(later, 40) == expected
+    assert results.next_step(later) == expected
 
 
 def test_another_workload_does_not_make_up_for_a_failure():
     results = Results([])
     check(results, paused(WEB, WORKER), 1)
     check(results, paused(WORKER, NO_WEB), 0)
-    assert results.next_step(paused(WORKER, NO_WEB), 11) is None
+    assert results.next_step(paused(WORKER, NO_WEB)) is None
 
 
 def test_failure_counts_only_while_its_pod_is_connected():
     results = Results([])
     check(results, paused(WEB), 1)
-    assert results.next_step(paused(WEB, connected=False), 11) is None
-    assert results.next_step(paused(WEB), 12) == FailedCheck(WEB.pod, 1)
+    assert results.next_step(paused(WEB, connected=False)) is None
+    assert results.next_step(paused(WEB)) == FailedCheck(WEB.pod, 1)
 
 
-def test_older_store_gets_time_to_notice_a_removal():
-    rollout = from_old_store(paused(WEB))
+@pytest.mark.parametrize("exit_code", [0, 1])
+def test_a_result_does_not_count_for_a_successor_of_the_same_name_that_the_plan_has_yet_to_notice(exit_code):
     results = Results([])
-    check(results, rollout, 1)
-    assert results.next_step(rollout, 11) is None
-    assert results.next_step(rollout, 15) == FailedCheck(WEB.pod, 1)
+    check(results, paused(WEB, since_ms=1), exit_code)
+    results.keep_only(running=[WEB.pod])
+    assert results.next_step(paused(WEB, since_ms=2, version=1)) is None, "it has started with the old value"
+    assert isinstance(results.next_step(paused(WEB, since_ms=2)), Target)
 
 
-@pytest.mark.parametrize("complete", [True, False])
-def test_pause_that_waits_for_a_person_is_not_said_to_wait_for_an_observation(complete):
-    waiting = [CanaryWorkload(workload=WEB.workload, reason="observed")]
-    rollout = dataclasses.replace(paused(WEB, complete=complete), waiting=waiting)
-    assert ("is being observed" in summarize(rollout)) == (not complete)
+def test_a_removed_pod_keeps_the_others_from_deciding_alone():
+    results = Results([])
+    check(results, paused(WEB, WORKER), 0)
+    check(results, paused(WEB, WORKER), 0)
+    results.keep_only(running=[WORKER.pod])
+    assert results.next_step(paused(WEB, WORKER)) is None
 
 
 @pytest.mark.parametrize(

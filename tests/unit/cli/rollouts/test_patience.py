@@ -1,4 +1,4 @@
-"""How long `safe rollout status --wait` follows a canary, and what it shows meanwhile. The clock is simulated."""
+"""How long `safe rollout status --wait` waits for an undo to arrive. The clock is simulated."""
 
 import time
 from types import SimpleNamespace
@@ -9,41 +9,12 @@ from click.testing import CliRunner
 from raftsafe.cli.commands import rollout
 from raftsafe.client.merge import Rollout
 from raftsafe.client.rollouts import rollouts
-from raftsafe.model.api.answers import Canary, CanaryWorkload, Standing
+from raftsafe.model.api.answers import Canary, Standing
 from raftsafe.sidecar.wire import reasons
 
 from ....fakes.answers import made
 
 pytestmark = pytest.mark.slow
-
-
-@pytest.mark.parametrize(
-    ("reason", "options", "code", "seconds", "shown"),
-    [
-        ("observed", (), 0, 900, "did not try it: Deployment shop/batch was paused"),
-        ("observed", ("--timeout", "60"), 3, 60, "waiting: Deployment shop/web is being observed"),
-        ("pending", (), 3, 360, "waiting: Deployment shop/web has a pod that has yet to start"),
-        ("pending paused stalled", (), 3, 360, "waiting: Deployment shop/web has a pod that has yet to start"),
-    ],
-)
-def test_wait_lasts_as_long_as_the_canary_makes_progress(safe, monkeypatch, reason, options, code, seconds, shown):
-    assert safe("put", "shop/db", stdin=b"one").code == 0
-    slept = []
-
-    def ask(client, name):
-        if sum(slept) >= 900:
-            return Rollout(
-                name, 2, [], [], skipped=[made(CanaryWorkload, workload="shop/Deployment/batch", reason="paused")]
-            )
-        waiting = [made(CanaryWorkload, workload="shop/Deployment/web", reason=each) for each in reason.split()]
-        return Rollout(name, 2, [], [], canary=made(Canary, state="running"), waiting=waiting)
-
-    monkeypatch.setattr(rollouts, "ask", ask)
-    monkeypatch.setattr(
-        rollout, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append, time=time.time)
-    )
-    done = CliRunner().invoke(rollout.status, ["shop/db", "--wait", *options], env=safe.env, catch_exceptions=False)
-    assert (done.exit_code, sum(slept)) == (code, seconds) and shown in done.output, done.output
 
 
 @pytest.mark.parametrize(("arrives_after", "seconds", "shown"), [(1, 1, "1 of 1 pod has"), (99, 5, "0 of 1 pod has")])
