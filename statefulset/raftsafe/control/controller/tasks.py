@@ -21,9 +21,8 @@ from raftsafe.client.errors import UNAVAILABLE, ClientError
 from raftsafe.control.controller import bundle, canary_poll
 from raftsafe.control.controller.pod_events.events import PODS, PodEvents
 from raftsafe.control.controller.pod_events.pod_memory import PodMemory
-from raftsafe.control.controller.quorum import stuck_pods, update_hold
 from raftsafe.control.controller.quorum.disruptions import DisruptionCheck
-from raftsafe.control.controller.quorum.update_events import HoldReporter
+from raftsafe.control.controller.quorum.members import Members
 from raftsafe.control.controller.refusals import Refusals
 from raftsafe.control.controller.replacement.act import Replacer
 from raftsafe.control.controller.replacement.report import IDLE_INTERVAL_SECONDS, Replacements
@@ -39,12 +38,9 @@ from raftsafe.control.controller.webhook import RECREATE_AFTER_SECONDS, Webhooks
 from raftsafe.control.injector.patch import INJECTED
 from raftsafe.control.injector.restart import wants_restart
 from raftsafe.control.injector.serving.certificate import CHECK_INTERVAL_SECONDS, Certificate
-from raftsafe.install import installation
 from raftsafe.kube import pod_health
 from raftsafe.kube.api import JSON, NAMES_ONLY, Api
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
-from raftsafe.model.api import requests, routes
-from raftsafe.model.api.answers_cluster import Status
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.documents import MutableDocument
 
@@ -123,15 +119,6 @@ PERIOD_SECONDS: Final = {
 CONFIG_MAPS: Final = kube_paths.CONFIG_MAPS.everywhere()
 
 
-def target_size(replicas: int, status: Status) -> int | None:
-    """Return the size to which the store must be resized, or None to leave it. Zero replicas means that the store is
-    stopped, so it keeps its members.
-    """
-    # If the store reports no target size, use its current number of voters.
-    size = status.size or len(status.voters)
-    return replicas if replicas and replicas != size else None
-
-
 def _turn_group(task: Task) -> str | None:
     """Return the namespace in whose turn a task runs, or None for a task that precedes all SafeSecrets."""
     return task.namespace if isinstance(task, SecretTask) else None
@@ -178,12 +165,9 @@ class Tasks:
         self._poll = canary_poll.CanaryPoll(store, now)
         self._edits = Edits()
         self._replacements = Replacements(api, Replacer(api, store, namespace), replace_after)
-        # Records an Event while the store's rolling update waits to protect the quorum.
-        self._holds = HoldReporter(api)
-        self._disruptions = disruptions or DisruptionCheck(api, store, namespace)
+        self._members = Members(api, store, namespace, self._refusals, disruptions, now)
         self._ca = ca
         self._now = now
-        self._stuck_since: dict[str, float] = {}  # UID of a pod or PVC -> when it was first found stuck
         # Tasks in namespaces that this store does not serve. They are checked again when the labels are next read.
         self._skipped: dict[Task, str] = {}  # task -> namespace
         self._has_bundle: set[str] = set()  # namespaces, as the watch last reported them
@@ -325,7 +309,7 @@ class Tasks:
         elif task == PeriodicTask.SERVICES:
             return self._restore_services()
         elif task == PeriodicTask.MEMBERS:
-            self._reconcile_members()
+            self._members.reconcile()
         elif task == PeriodicTask.MACHINES:
             return self._replacements.look()
         elif task == PeriodicTask.RESTARTS and self._restart_asked and self._restarts.reconcile():
@@ -388,7 +372,7 @@ class Tasks:
         path = kube_paths.CONFIG_MAPS.within(namespace)
         existing = self._api.get(kube_paths.below(path, bundle.BUNDLE))
         if existing is None:
-            if self._read_statefulset() is None:
+            if self._members.read_statefulset() is None:
                 return  # the store was uninstalled, and this process ends soon
             if self._api.create(path, bundle.bundle(certificate)) is None:
                 # Its content is unknown, so the retry has to check it.
@@ -425,88 +409,3 @@ class Tasks:
         pods = self._api.items(PODS, NAMES_ONLY, labelSelector=INJECTED)
         for namespace in {pod["metadata"]["namespace"] for pod in pods}:
             self.add(BundleTask(namespace))
-
-    def _reconcile_members(self) -> None:
-        """Delete stuck pods, and resize the store to match the replicas of its StatefulSet."""
-        if (statefulset := self._read_statefulset()) is None:
-            return
-        try:
-            self._delete_stuck(statefulset)
-        except ForbiddenError as error:
-            log.warning("pods that fail to start are not recreated: %s; are the manifests as new as this image?", error)
-            self._refusals.on_store(self._namespace, "a pod or PVC that holds up the update is not deleted", error)
-        try:
-            size = target_size(statefulset["spec"].get("replicas", 1), self._store.get(routes.STATUS))
-            if size is not None:
-                self._store.send(routes.RESIZE, body=requests.Size(size=size))
-                log.info("scaling the store to %d members, to match its StatefulSet", size)
-        except ClientError as error:
-            if error.is_token_refused:
-                self._refusals.of_token(statefulset, error)
-            raise UnavailableError(f"members: {error.message}") from None
-        self._refusals.forget_token()
-
-    def _read_statefulset(self) -> MutableDocument | None:
-        """Return the store's StatefulSet, or None if it does not exist."""
-        return self._api.get(kube_paths.STATEFUL_SETS.one(self._namespace, installation.STATEFULSET))
-
-    def _delete_stuck(self, owner: MutableDocument) -> None:
-        """Delete the pods and PVCs that the StatefulSet controller would never replace or remove.
-
-        An object is deleted only after it has been stuck for some time, and a pod only if the store can spare it.
-        `owner` is the store's StatefulSet.
-        """
-        status = owner.get("status") or {}
-        replicas = owner["spec"].get("replicas", 1)
-        # Nothing can be stuck while the StatefulSet has exactly its pods, and all are updated and ready.
-        if all(status.get(count, 0) == replicas for count in ("replicas", "updatedReplicas", "readyReplicas")):
-            self._stuck_since = {}
-            self._holds.report(owner, (), self._now())
-            return
-        pods = list(self._api.items(kube_paths.PODS.within(self._namespace), labelSelector=installation.NODE_SELECTOR))
-        pvcs = self._read_pvcs(owner)
-        now_ms = time.time_ns() // 1_000_000
-        stuck = [*stuck_pods.stuck(owner, pods, now_ms), *self._check_pending_deletion(owner, pods, now_ms)]
-        to_delete = {f"pods/{pod['metadata']['name']}": pod for pod in stuck}
-        # A PVC is not removed while a pod uses it, so that pod is deleted too.
-        for pvc in stuck_pods.never_bound(owner, pvcs):
-            name = pvc["metadata"]["name"]
-            to_delete[f"persistentvolumeclaims/{name}"] = pvc
-            to_delete |= {f"pods/{pod['metadata']['name']}": pod for pod in pods if stuck_pods.uses_pvc(pod, name)}
-        now = self._now()
-        self._stuck_since = {
-            item["metadata"]["uid"]: self._stuck_since.get(item["metadata"]["uid"], now) for item in to_delete.values()
-        }
-        for path, item in to_delete.items():
-            name = item["metadata"]["name"]
-            uid = item["metadata"]["uid"]
-            if now - self._stuck_since[uid] < stuck_pods.STUCK_TIMEOUT_SECONDS:
-                continue
-            if path.startswith("pods/") and self._disruptions.obstacles(name):
-                continue
-            if self._api.delete(kube_paths.NAMESPACES.named(self._namespace, *path.split("/")), uid=uid):
-                log.warning("deleted %s: the StatefulSet has changed, and its controller has not done so", path)
-
-    def _check_pending_deletion(
-        self, owner: MutableDocument, pods: list[MutableDocument], now_ms: int
-    ) -> list[MutableDocument]:
-        """Report an update or a scale-down that must wait. If it need not, return the pod that it deletes next.
-
-        After a denial, the StatefulSet controller retries when a pod changes, and otherwise with a backoff of up to
-        1000 s. So if it does not delete this pod soon, safe-control does.
-        """
-        deletion = update_hold.pending_deletion(owner, pods)
-        obstacles = self._disruptions.obstacles(deletion.pod) if deletion else []
-        self._holds.report(owner, pods, self._now(), obstacles)
-        if deletion is None or obstacles or not update_hold.may_proceed(owner, pods, now_ms):
-            return []
-        return [pod for pod in pods if pod["metadata"]["name"] == deletion.pod]
-
-    def _read_pvcs(self, owner: MutableDocument) -> list[MutableDocument]:
-        """Return the existing PVCs of the StatefulSet's pods."""
-        templates = [template["metadata"]["name"] for template in owner["spec"].get("volumeClaimTemplates") or ()]
-        names = [
-            f"{template}-{pod}" for template in templates for pod in installation.pod_names(owner["spec"]["replicas"])
-        ]
-        pvcs = (self._api.get(kube_paths.CLAIMS.one(self._namespace, name)) for name in names)
-        return [pvc for pvc in pvcs if pvc is not None]

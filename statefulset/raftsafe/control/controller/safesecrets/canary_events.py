@@ -15,14 +15,13 @@ import time
 from collections.abc import Callable, Container
 from typing import Any, Final
 
-from raftsafe.client.canaries import describe_canary, describe_untried
+from raftsafe.client.canaries import describe_canary, describe_untried, describe_way_out
 from raftsafe.client.errors import UNAVAILABLE, ClientError
 from raftsafe.control.controller import event_schedule
 from raftsafe.control.controller.isolation import Pass
 from raftsafe.control.controller.safesecrets import canary_workloads
 from raftsafe.control.controller.safesecrets.canary_workloads import Workload
 from raftsafe.control.controller.safesecrets.reconcile import API_VERSION, BLOCKED, KIND, UNDONE
-from raftsafe.control.controller.safesecrets.trial import describe_way_out
 from raftsafe.control.controller.store import Store
 from raftsafe.control.controller.trouble import Trouble
 from raftsafe.kube.api import NAMES_ONLY, Api, utc_now
@@ -40,6 +39,7 @@ MAX_EVENTS_PER_PASS: Final = 10
 """Limits the work of one reconciliation, because the Lease is renewed only between tasks."""
 _MAX_WORKLOADS: Final = 10
 """How many workloads get the Event of one step, for the same reason."""
+_PROGRESS: Final = "CanaryWave"
 
 
 def _subject(secret: str, canary: Canary) -> tuple[str, str]:
@@ -81,11 +81,17 @@ def _workload_event(secret: Secret, canary: Canary, workload: Workload, uid: str
 
 
 def _event_type(canary: Canary) -> str:
-    return "Warning" if canary.state == "undone" or canary.is_blocked else "Normal"
+    return "Normal" if _reason(canary) == _PROGRESS else "Warning"
+
+
+def _reason(canary: Canary) -> str:
+    if canary.state == "undone":
+        return UNDONE
+    return BLOCKED if canary.is_blocked and not canary.is_paused else _PROGRESS
 
 
 def _describe_step(secret: Secret, canary: Canary, namespace: str, name: str, uid: str) -> Trouble:
-    reason = UNDONE if canary.state == "undone" else BLOCKED if canary.is_blocked else "CanaryWave"
+    reason = _reason(canary)
     # A secret is foreign if it is in another namespace than the Event.
     is_foreign = not secret.name.startswith(f"{namespace}/")
     description = describe_canary(canary, namespace, foreign=is_foreign, verdict=secret.verdict or None)

@@ -7,7 +7,7 @@ the history decide then. reconcile.py explains the other terms.
 from collections.abc import Iterable
 from typing import Any
 
-from raftsafe.client.canaries import describe_canary, describe_decision, describe_skipped
+from raftsafe.client.canaries import describe_canary, describe_decision, describe_skipped, describe_way_out
 from raftsafe.control.controller.safesecrets.reconcile import (
     BLOCKED,
     FAILED_MARKS,
@@ -52,7 +52,7 @@ def trial_status(
         if mark is not None and mark not in FAILED_MARKS:
             return stored_status(resource, version, now, mark == "untried")
     if stored is not None and own_canary is not None and own_canary.state == "running" and not stored.deleted:
-        reason = BLOCKED if own_canary.is_blocked else PAUSED if own_canary.is_paused else TRYING
+        reason = PAUSED if own_canary.is_paused else BLOCKED if own_canary.is_blocked else TRYING
         return with_ready_condition(resource, None, reason, _describe_running(resource, own_canary), now)
     outcome = f"version {version} was replaced or deleted during its canary"
     if own_canary is not None and own_canary.state == "undone":
@@ -62,20 +62,15 @@ def trial_status(
     )
 
 
-def describe_way_out(name: str) -> str:
-    """Name the two commands that end a blocked canary."""
-    return f"to give it to all pods untested: `safe rollout promote {name}`; to go back: `safe rollout undo {name}`"
-
-
 def _describe_running(resource: Resource, canary: Canary) -> str:
     """Describe a canary for somebody whose deployment waits for it."""
     name = name_of(resource)
     progress = describe_canary(canary, resource["metadata"]["namespace"])
-    if canary.is_blocked:
-        return f"{progress}; {describe_way_out(name)}"
     if canary.is_paused:
         tools = "a tool that waits for Ready cannot end the pause, so run Helm without --wait"
         return f"{progress}; {describe_decision(name)}; {tools}"
+    if canary.is_blocked:
+        return f"{progress}; {describe_way_out(name)}"
     if canary.behind:
         return f"{progress}; it goes on by itself when that one has ended; to go back: `safe rollout undo {name}`"
     tools = "a canary can outlast the timeout of Helm or Flux, so set that to 15m"
