@@ -38,7 +38,7 @@ spec:
         [dyn(object.spec.template.metadata), dyn(oldObject.spec.template.metadata), dyn(['annotations'])],
         [object.spec.template, oldObject.spec.template]
         .map(each, has(each.metadata.annotations) ? dyn(each.metadata.annotations) : dyn({}))
-        + [dyn(['raftsafe.io/restarted-at', 'kubectl.kubernetes.io/restartedAt'])]]
+        + [dyn(['control.raftsafe.io/restarted-at', 'kubectl.kubernetes.io/restartedAt'])]]
     # The workload's own annotations and labels, after and before. Pods do not inherit them. They may differ, because
     # other webhooks add theirs to the request, and a policy cannot tell who made a change.
     - name: own
@@ -57,8 +57,8 @@ spec:
         || part[0].all(key, key in part[2] || key in part[1] && part[0][key] == part[1][key])
         && part[1].all(key, key in part[2] || key in part[0]))
       message: >-
-        safe-control may change only the annotation raftsafe.io/restarted-at of a pod template. If a mutating webhook
-        changed more in this request, exempt safe-control from it
+        safe-control may change only the annotation control.raftsafe.io/restarted-at of a pod template. If a mutating
+        webhook changed more in this request, exempt safe-control from it
       reason: Forbidden
     - expression: >-
         variables.own.all(pair, pair.all(side, side.all(key,

@@ -7,9 +7,13 @@ from raftsafe.model import shell
 from raftsafe.model.kube import weight
 
 Metadata = Mapping[str, Any]
-RESTARTED_AT: Final = "raftsafe.io/restarted-at"
+RESTARTED_AT: Final = "control.raftsafe.io/restarted-at"
 """The pod template annotation with which safe-control restarts a workload. Manifests often set the one of `kubectl
-rollout restart`, and a tool that repairs drift would take back a restart through that."""
+rollout restart`, and a tool that repairs drift would take back a restart through that.
+
+It must not begin with `raftsafe.io/`: the webhook of 0.11.0 denies a pod with an unknown annotation of that prefix, so
+a restarted workload could create no pod after a rollback.
+"""
 
 
 def restarted_at(pod: Mapping[str, Any]) -> str | None:

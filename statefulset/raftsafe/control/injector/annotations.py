@@ -23,7 +23,6 @@ from typing import Any, Final
 from raftsafe.control.injector.entrypoint import Entrypoint
 from raftsafe.control.injector.entrypoint import parse as parse_entrypoint
 from raftsafe.model import quantity
-from raftsafe.model.kube.workloads import RESTARTED_AT
 from raftsafe.sidecar.settings import notify_rule, render_rules, replacement
 from raftsafe.sidecar.settings.render_rules import RenderRule
 from raftsafe.sidecar.wire.names import is_secret
@@ -315,7 +314,7 @@ def read_options(annotations: Mapping[str, str], namespace: str) -> Options:
 def _reject_unknown(values: Mapping[str, str]) -> None:
     """Raise PodDenied, with a suggestion, for the first unknown annotation. The names in `values` have no prefix."""
     for name in values:
-        if name not in KNOWN and PREFIX + name != RESTARTED_AT:
+        if name not in KNOWN:
             similar = difflib.get_close_matches(name, KNOWN, 1)
             hint = f"did you mean {PREFIX}{similar[0]}?" if similar else f"valid names: {', '.join(sorted(KNOWN))}"
             raise PodDenied(f"annotation {PREFIX}{name} is unknown; {hint}")
