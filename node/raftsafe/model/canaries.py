@@ -64,6 +64,7 @@ class Gap(enum.StrEnum):
     NO_WORKLOAD = enum.auto()
     RESTARTS_OFF = enum.auto()
     PAUSED = enum.auto()
+    CANNOT_START = enum.auto()
     UNREADY_POD = enum.auto()
     CUT_OFF = enum.auto()
     NO_POD = enum.auto()

@@ -45,6 +45,8 @@ class Level:
     """Each version records its author, and a pod can stay unready until it has verified a version on trial."""
     ALWAYS_CANARY: Final = 16
     """A secret can require a canary for every new value."""
+    PLANS: Final = 17
+    """A canary stores its plan, and a version the verdict of its canary."""
 
 
 LOWEST_WRITABLE: Final = Level.AUTHORS

@@ -29,11 +29,11 @@ from raftsafe.node.crypto.envelope import FileKeys
 from raftsafe.node.crypto.key_metadata import KeyMetadata
 from raftsafe.node.crypto.key_transfer import KeyTransfer
 from raftsafe.node.crypto.keyring import Keyring
+from raftsafe.node.delivery.canary_gate import CanaryGate
 from raftsafe.node.delivery.explain import Explainer
-from raftsafe.node.delivery.first_set import Newcomers
 from raftsafe.node.delivery.hub import Hub
 from raftsafe.node.delivery.members import Members
-from raftsafe.node.delivery.rollout import affected_receipts
+from raftsafe.node.delivery.rollout import canary_receipts
 from raftsafe.node.delivery.server import DeliveryServer
 from raftsafe.node.duties import level_file
 from raftsafe.node.duties.change_audit import ChangeAudit
@@ -126,12 +126,10 @@ class App:
             self.raft,
             self.store,
             committer,
-            self.delivery.connected,
             clock,
             settings.name,
-            self.delivery.departed,
             checker=TrialChecker(self._decryptor),
-            receipts=functools.partial(affected_receipts, self.hub),
+            receipts=functools.partial(canary_receipts, self.hub),
             observer=PodObserver(self.tokens.kube_api, settings.namespace, clock),
             extra_failover_seconds=self._members.extra_failover_seconds,
             build_undo=functools.partial(build_undo, self._encryptor, self._decryptor, clock),
@@ -205,7 +203,7 @@ class App:
             store=lambda: self.keyring.store,
             inherits=self.keyring.inherits,
             confirm=self._is_current,
-            can_fill_vacancy=Newcomers(self.tokens.kube_api, self.store.canaries).can_fill_vacancy,
+            gate=CanaryGate(self.tokens.kube_api, self.store.canaries, self.clock).check,
         )
 
     async def _is_current(self, timeout: float) -> bool:
@@ -234,9 +232,6 @@ class App:
             token_watch=lambda: self.tokens.watch.state,
             start_recovery=self._recovery_requested.set,
             request_key=self.keys.root.request_key,
-            canary_waits=lambda record: self._canaries.waiting(record),  # noqa: PLW0108  # it is created later
-            canary_pause=lambda record: self._canaries.pause(record),  # noqa: PLW0108
-            passed_version=lambda record: self._canaries.passed_version(record),  # noqa: PLW0108
             find_consumers=ConsumerFinder(self.tokens.kube_api, self.settings.namespace, self.clock).find,
             logins=self._logins,
             restart_trouble=lambda: self._secret_keeper.restart_trouble if self._secret_keeper else "",

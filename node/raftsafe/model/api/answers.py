@@ -59,6 +59,7 @@ GAPS: Final = {
     Gap.NO_WORKLOAD: "is of a kind that safe-control does not restart",
     Gap.RESTARTS_OFF: "cannot be restarted, because safe-control lacks the permission",
     Gap.PAUSED: "is paused, or its update strategy keeps its pods",
+    Gap.CANNOT_START: "is not restarted, because a new pod would wait for another secret or a rendered file",
     Gap.UNREADY_POD: "replaces no pod while one is not Ready",
     Gap.CUT_OFF: "has no pod that is connected to the store",
     Gap.NO_POD: "has not started a new pod",
@@ -110,7 +111,7 @@ class FirstPod(Answer, frozen=True, kw_only=True):
     uid: Annotated[str, doc("The UID of that pod.")] = ""
     watched_until_ms: Annotated[Time, doc("In the step watched: when the pod has passed.")] | UnsetType = UNSET
     obstacle: Annotated[str, one_of("", *Gap, description="Why it has no first pod.")] = ""
-    blocking_pod: Annotated[str, doc("For the obstacle unready_pod, the name of that pod.")] = ""
+    blocking_pod: Annotated[str, doc("For the obstacle unready_pod, namespace/name of that pod.")] = ""
     is_required: Annotated[bool, doc("The version is not released until this workload has tried it.")] = False
     is_failing: Annotated[bool, doc("Its pods with the previous version are unready, or fail their check.")] = False
     restart_generation: Annotated[

@@ -4,7 +4,3 @@
 def to_restart(namespace: str) -> dict[str, str]:
     """A restart is a patch of the pod template, and the permission to patch Deployments stands for all workloads."""
     return {"group": "apps", "resource": "deployments", "verb": "patch", "namespace": namespace}
-
-
-def to_evict(namespace: str) -> dict[str, str]:
-    return {"group": "", "resource": "pods", "subresource": "eviction", "verb": "create", "namespace": namespace}

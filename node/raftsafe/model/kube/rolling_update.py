@@ -66,14 +66,15 @@ def is_rolled_out(kind: str, workload: Document) -> bool:
     """Return whether every pod that an update replaces has the current template, and all pods are available."""
     status = workload.get("status") or {}
     replicas = _replicas(kind, workload)
-    if kind == "DaemonSet":
-        updated = status.get("updatedNumberScheduled", 0)
-        surplus = 0
-    else:
-        updated = status.get("updatedReplicas", 0)
-        surplus = status.get("replicas", 0) - replicas
-    is_updated = updated >= replicas - _partition(workload)
+    surplus = 0 if kind == "DaemonSet" else status.get("replicas", 0) - replicas
+    is_updated = updated(kind, workload) >= replicas - _partition(workload)
     return bool(is_observed(workload) and is_updated and available(kind, workload) >= replicas and surplus <= 0)
+
+
+def updated(kind: str, workload: Document) -> int:
+    """Return how many pods of the workload have its current template."""
+    status = workload.get("status") or {}
+    return int(status.get("updatedNumberScheduled" if kind == "DaemonSet" else "updatedReplicas", 0))
 
 
 def available(kind: str, workload: Document) -> int:

@@ -11,7 +11,7 @@ from typing import Protocol
 
 from msgspec import UNSET, UnsetType
 
-from raftsafe.model.api.answers import CanaryWorkload, LoginRisks, Pause, Sidecar, Standing, Verdict
+from raftsafe.model.api.answers import LoginRisks, Sidecar, Standing, Verdict
 from raftsafe.model.api.answers_cluster import KeyRing, Kms
 from raftsafe.model.api.answers_consumers import Consumers
 from raftsafe.node.backup.header import StoreKeys
@@ -178,8 +178,6 @@ class Services:
     """Makes this node recover the store from its local copy, and restart."""
     kms: KmsSwitch | None = None
     """None outside Kubernetes."""
-    canary_waits: Callable[[Record], Sequence[CanaryWorkload]] = lambda record: ()
-    """On the leader, returns the workloads that the canary of a secret waits for."""
     find_consumers: Callable[[Record], Awaitable[Consumers]] | None = None
     """Asks the API server about the workloads that use a secret."""
     logins: Logins | None = None
@@ -189,10 +187,6 @@ class Services:
     """Returns when the peer CA in the store's identity ends, or 0 if that is unknown."""
     is_token_rejected: Callable[[], bool] = lambda: False
     """Returns whether the API server rejects this node's own token."""
-    passed_version: Callable[[Record], int] = lambda record: 0
-    """Returns the last version of a secret whose canary has passed while this node was the leader, or 0."""
-    canary_pause: Callable[[Record], Pause | None] = lambda record: None
-    """On the leader, returns the pods at which the paused canary of a secret has stopped."""
 
     @functools.cached_property
     def expiries(self) -> ExpiryIndex:

@@ -19,13 +19,12 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 
 from raftsafe.model.api import expiry
-from raftsafe.node.api import verified_backup
+from raftsafe.node.api import canary_views, verified_backup
 from raftsafe.node.api.interfaces import Services
 from raftsafe.node.audit import audit_log
 from raftsafe.node.backup.header import RECOVERY_KEY
 from raftsafe.node.crypto.certs import LEAF_LIFETIME
 from raftsafe.node.store import quotas
-from raftsafe.node.store.canary import WAVES
 from raftsafe.node.tokens.binding_watch import WatchState
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
@@ -147,12 +146,10 @@ class Metrics(Collector):
             store.limits.stored_bytes,
         )
         canaries = store.canaries()
-        waves = [record.trying.wave for record in canaries if record.trying is not None]
+        waves = [canary_views.wave(record.trying) for record in canaries if record.trying is not None]
         running = len(waves)
-        by_wave = [((str(wave),), float(waves.count(wave))) for wave in range(1, WAVES + 1)]
-        yield _gauge(
-            "canary_waves", "running canaries by wave: one pod, a quarter of the pods, or all", ("wave",), by_wave
-        )
+        by_wave = [((str(wave),), float(waves.count(wave))) for wave in range(1, canary_views.WAVES + 1)]
+        yield _gauge("canary_waves", "running canaries by wave: 1 for first pods, 2 for all pods", ("wave",), by_wave)
         yield _gauge(
             "canaries",
             "secrets with a canary that is running or was undone",

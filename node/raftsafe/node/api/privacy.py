@@ -12,6 +12,7 @@ import hashlib
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
+from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from raftsafe.model.api import routes
@@ -20,6 +21,7 @@ from raftsafe.model.api.answers import (
     NOTIFY_DETAIL,
     Author,
     Canary,
+    CanaryVerdict,
     CanaryWorkload,
     FirstPod,
     Pause,
@@ -29,7 +31,7 @@ from raftsafe.model.api.answers import (
 )
 from raftsafe.model.api.answers_consumers import HIDDEN_NOT_REPLACED, Consumer
 from raftsafe.model.kube.workload import JOB_KINDS, RESTARTABLE_KINDS
-from raftsafe.node.api import auth, context, views
+from raftsafe.node.api import auth, canary_views, context, views
 from raftsafe.node.api.interfaces import Services
 from raftsafe.node.store.records import Record
 
@@ -96,17 +98,34 @@ class PodFilter:
 
     def canary(self, record: Record) -> Canary | None:
         """Return the secret's canary, if any, without the names and failure reasons of hidden pods."""
-        if (canary := views.canary(record)) is None:
+        if (canary := canary_views.canary(record)) is None:
             return None
-        canary = replace(
+        verdict = canary_views.latest_verdict(record)
+        is_reason_hidden = verdict is not None and self._hides(record.name, verdict.namespace)
+        return replace(
             canary,
             pod=self._pod_name(record.name, canary.pod),
-            restarting=self._pod_name(record.name, canary.restarting),
             first_pods=tuple(self._first_pod(record.name, first) for first in canary.first_pods),
-            last=tuple(self._pod_name(record.name, workload) for workload in canary.last),
+            behind=HIDDEN if self._hides(record.name, canary.behind.partition("/")[0]) else canary.behind,
+            why=HIDDEN_UNDO_REASON if is_reason_hidden else canary.why,
         )
-        # `blamed` is the namespace of the pod that the reason for an undo names.
-        return replace(canary, why=HIDDEN_UNDO_REASON) if self._hides(record.name, canary.blamed) else canary
+
+    def verdict(self, secret: str, verdict: CanaryVerdict | None) -> CanaryVerdict | UnsetType:
+        """Return a verdict without the names and failure reasons of hidden pods, or UNSET for None."""
+        if verdict is None:
+            return UNSET
+        proofs = (
+            replace(proof, workload=self._pod_name(secret, proof.workload), pod=self._pod_name(secret, proof.pod))
+            for proof in verdict.proofs
+        )
+        return replace(
+            verdict,
+            proofs=tuple(proofs),
+            gaps=self.workloads(secret, verdict.gaps),
+            pod=self._pod_name(secret, verdict.pod),
+            detail=HIDDEN_HEALTH_REASON if self._hides(secret, verdict.namespace) else verdict.detail,
+            by=self.author(secret, _user(verdict)).name,
+        )
 
     def secret(self, record: Record, wall_ms: int) -> Secret:
         """Return the secret's metadata, without the names of hidden pods in its canary and its rotation."""
@@ -114,24 +133,22 @@ class PodFilter:
             waiting = (replace(holdup, pod=self._pod_name(record.name, holdup.pod)) for holdup in rotation.waiting)
             rotation = replace(rotation, waiting=tuple(waiting))
         secret = views.secret(record, self.canary(record), rotation, wall_ms)
-        return replace(secret, skipped=self.workloads(record.name, views.skipped(record))) if record.skipped else secret
+        verdict = canary_views.latest_verdict(record)
+        gaps = canary_views.gaps(record)
+        if verdict is None and not gaps:
+            return secret
+        skipped = self.workloads(record.name, gaps) or UNSET
+        return replace(secret, verdict=self.verdict(record.name, verdict), skipped=skipped)
 
     def workloads(self, secret: str, workloads: Iterable[CanaryWorkload]) -> tuple[CanaryWorkload, ...]:
         """Return the workloads, with pseudonyms for those that are hidden."""
-        return tuple(
-            replace(entry, workload=self._pod_name(secret, entry.workload), blocking_pods=(), other_secret="")
-            if self._hides(secret, entry.namespace)
-            else entry
-            for entry in workloads
-        )
+        return tuple(replace(entry, workload=self._pod_name(secret, entry.workload)) for entry in workloads)
 
     def pause(self, secret: str, pause: Pause) -> Pause:
         """Return the pods of a pause, with pseudonyms for those that are hidden."""
         pods = tuple(self._pod_name(secret, pod) for pod in pause.pods)
-        # Suspects name a pod's workload and other secrets, so only a pod that has kept its real name keeps them.
-        suspects = {pod: text for pod, text in pause.suspects.items() if pod in pods}
-        workloads = tuple(self._paused_workload(secret, each) for each in pause.workloads or ())
-        return replace(pause, pods=pods, suspects=suspects, workloads=workloads)
+        workloads = tuple(self._paused_workload(secret, each) for each in pause.workloads)
+        return replace(pause, pods=pods, workloads=workloads)
 
     def _paused_workload(self, secret: str, entry: PausedWorkload) -> PausedWorkload:
         if not self._hides(secret, entry.namespace):
@@ -145,30 +162,40 @@ class PodFilter:
         return replace(author, name=f"system:serviceaccount:{HIDDEN}:{self._pseudonym(secret, author.name)}")
 
     def _first_pod(self, secret: str, first: FirstPod) -> FirstPod:
-        is_hidden = self._hides(secret, first.namespace)
-        return FirstPod(workload=self._pod_name(secret, first.workload)) if is_hidden else first
+        if not self._hides(secret, first.namespace):
+            return first
+        workload = self._pod_name(secret, first.workload)
+        pod = self._pod_name(secret, first.pod)
+        return replace(first, workload=workload, pod=pod, uid="", blocking_pod="", restart_generation=0)
 
     def _pod_name(self, secret: str, pod: str) -> str:
         """Return `pod` (namespace/name), or its pseudonym if it is hidden."""
         return f"{HIDDEN}/{self._pseudonym(secret, pod)}" if self._hides(secret, pod.partition("/")[0]) else pod
 
 
+def _user(verdict: CanaryVerdict) -> Author:
+    return Author(kind="user", name=verdict.by)
+
+
+def _namespaces_in(verdict: CanaryVerdict) -> set[str]:
+    namespaces = {verdict.namespace, _user(verdict).namespace}
+    return namespaces.union((proof.namespace for proof in verdict.proofs), (gap.namespace for gap in verdict.gaps))
+
+
 async def filter_for(
     services: Services,
     records: Sequence[Record],
     pods: Iterable[Standing | Consumer | CanaryWorkload | Author] = (),
-    pause: Pause | None = None,
+    verdicts: Iterable[CanaryVerdict] = (),
 ) -> PodFilter:
-    """Return the filter for a response that contains `pods`, `pause`, and the canaries and rotations of `records`.
+    """Return the filter for a response that contains `pods`, `verdicts`, and the canaries and rotations of `records`.
 
     The records must all be in one namespace, unless the caller may list all namespaces. The permission to list sidecars
     reveals all pods, and the permission to list a namespace's secrets reveals the pods of that namespace.
     """
     own_namespaces = {record.name.partition("/")[0] for record in records}
     named = {pod.namespace for pod in pods}
-    if pause is not None:
-        named.update(pod.partition("/")[0] for pod in pause.pods)
-        named.update(each.namespace for each in pause.workloads or ())
+    named.update(*map(_namespaces_in, verdicts))
     others = _other_namespaces(records, named, own_namespaces)
     if not others:
         return PodFilter(services, own_namespaces)
@@ -193,13 +220,14 @@ def _other_namespaces(records: Iterable[Record], of_pods: set[str], own_namespac
     named = set(of_pods)
     granted: set[str] = set()
     for record in records:
-        if (canary := views.canary(record)) is not None:
-            named |= {canary.pod.partition("/")[0], canary.restarting.partition("/")[0], canary.blamed}
+        if (canary := canary_views.canary(record)) is not None:
+            named.add(canary.behind.partition("/")[0])
             named.update(first.namespace for first in canary.first_pods)
-            named.update(workload.partition("/")[0] for workload in canary.last)
+        if (verdict := canary_views.latest_verdict(record)) is not None:
+            named |= _namespaces_in(verdict)
         if record.rotation is not None:
             named.update(pod.partition("/")[0] for pod, _ in record.rotation.waiting)
-        named.update(entry.namespace for entry in views.skipped(record))
+        named.update(entry.namespace for entry in canary_views.gaps(record))
         if named - excluded:
             granted.update(grant.partition("/")[0] for grant in record.grants)
     return sorted(named - excluded, key=lambda namespace: (namespace not in granted, namespace))

@@ -15,6 +15,7 @@ from raftsafe.model.api.requests import Nothing
 from raftsafe.node.api import (
     auth,
     authorship,
+    canary_views,
     context,
     login_risks,
     misgenerated,
@@ -73,7 +74,10 @@ async def history(api: AdminApi, call: Call[Nothing, HistoryQuery]) -> History:
     found = history_of(api, record)
     changes = await _changes_by_version(api, record, found, compare=call.query.compare)
     pod_filter = await privacy.filter_for(
-        api.services, [record], [each.author for each in found.versions if each.author]
+        api.services,
+        [record],
+        [each.author for each in found.versions if each.author],
+        verdicts=[each.verdict for each in found.versions if each.verdict],
     )
     versions = tuple(
         replace(
@@ -81,6 +85,7 @@ async def history(api: AdminApi, call: Call[Nothing, HistoryQuery]) -> History:
             still_current=still_current.get(each.version, UNSET),
             author=pod_filter.author(record.name, each.author) if each.author else UNSET,
             changes=changes.get(each.version, UNSET),
+            verdict=pod_filter.verdict(record.name, each.verdict or None),
         )
         for each in found.versions
     )
@@ -122,13 +127,14 @@ def history_of(api: AdminApi, record: Record) -> History:
             restores=rollbacks.get(version.version, UNSET),
             restored=version.version in from_backups or UNSET,
             author=authorship.describe(record.name, version.author),
+            verdict=canary_views.verdict_of(record, version) or UNSET,
         )
         for version in (record.content(), *reversed(record.history))
     )
     return History(
         name=record.name,
         deleted=record.deleted,
-        canary=views.canary(record),
+        canary=canary_views.canary(record),
         versions=versions,
         previous_removed=repeats.has_only_way_back(record) or UNSET,
     )

@@ -25,11 +25,12 @@ from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.api.logins import Logins, password_fields
 from raftsafe.node.certificates import checks
 from raftsafe.node.crypto.primitives import NotAuthentic
-from raftsafe.node.store import canary_transitions, commands, quotas
+from raftsafe.node.store import canary_transitions, commands, proposing, quotas
+from raftsafe.node.store import findings as canary_findings
 from raftsafe.node.store.commands import Origin
-from raftsafe.node.store.proposing import promotion
 from raftsafe.node.store.records import DELETED, SUPERSEDED, UNDONE, Record, Version
 from raftsafe.node.store.rules import Action
+from raftsafe.node.store.verdict import Untried
 from raftsafe.node.writes.editor import Edit, Edited, Editor, Fields
 from raftsafe.node.writes.generated import fields as generated
 
@@ -274,9 +275,11 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
             "fields_set": [],
             "promoted": True,
         }  # audited even if rejected
-        command = promotion(record, origin, body.if_version)
-        audit_fields["untried"] = command.untried
-        return command, {}
+        proposing.check_promotion(record, body.if_version, commands.time_ms(origin))
+        assert record.trying is not None
+        verdict = canary_findings.on_promotion(record.trying, by=origin["actor"])
+        audit_fields["untried"] = isinstance(verdict, Untried)
+        return proposing.settlement(record, verdict, origin, api.services.store.level), {}
     is_repeat = _repeats_trial(api, record, body)  # RepeatGuard drops it, however far the canary has come
     if body.canary and not is_repeat:
         _check_canary_can_be_joined(record, body, commands.time_ms(origin))

@@ -12,8 +12,7 @@ from msgspec import UNSET, UnsetType
 from raftsafe.model import grants
 from raftsafe.model.api import answers
 from raftsafe.node.store import overlap
-from raftsafe.node.store.canary import WAVES, FirstPod
-from raftsafe.node.store.records import DELETED, UNTRIED, Record, Version
+from raftsafe.node.store.records import UNTRIED, Record, Version
 from raftsafe.node.store.rotation import CLEANUP, PREVIOUS, Rotation
 
 _HEADERS: Final = {"Content-Type": "application/json; charset=utf-8"}
@@ -80,44 +79,6 @@ def version(stored: Version) -> answers.Version:
         continued_in=stored.continued_in or UNSET,
         before_restore=None if saved is None else answers.Access(grants=saved.grants, **saved.attributes.shown()),
     )
-
-
-def canary(record: Record) -> answers.Canary | None:
-    """Return the secret's canary, if any. It names pods of any namespace, so responses must use privacy.py."""
-    if (stored := record.last_canary) is None:
-        return None
-    before = record.find(stored.before)
-    starts_later = not stored.undone and not stored.pods and record.attributes.starts_after(stored.since_ms)
-    return answers.Canary(
-        version=stored.version,
-        before=stored.before,
-        wave=stored.wave,
-        waves=WAVES,
-        pod=stored.first,
-        since_ms=stored.since_ms,
-        state="undone" if stored.undone else "running",
-        why=stored.why,
-        absent=before is not None and before.mark == DELETED,
-        restarting="" if record.deleted else stored.restarting,
-        restart_stage=stored.restart_stage,
-        not_before_ms=record.attributes.start_ms if starts_later else UNSET,
-        first_pods=tuple(_first_pod(first) for first in stored.first_pods if first.is_awaited and not record.deleted),
-        last=stored.last,
-        pause=stored.pause if stored.pause and not stored.undone else UNSET,
-        is_rotation=True if stored.contents == "step" else UNSET,
-        before_expires_ms=stored.attributes.end_ms if stored.attributes.end_ms and not stored.undone else UNSET,
-    )
-
-
-def _first_pod(first: FirstPod) -> answers.FirstPod:
-    if first.awaits_restart:
-        return answers.FirstPod(workload=first.workload, restart=first.evict)
-    return answers.FirstPod(workload=first.workload, evict=first.evict, evict_uid=first.evict_uid)
-
-
-def skipped(record: Record) -> list[answers.CanaryWorkload]:
-    """Return the workloads that the canary has skipped, of any namespace. Responses must use privacy.py."""
-    return [answers.CanaryWorkload(workload=workload, reason=reason) for workload, reason in record.skipped]
 
 
 def rotation(record: Record, wall_ms: int) -> answers.Rotation | None:

@@ -18,13 +18,12 @@ from raftsafe.model.api.answers import (
     LostMember,
     Rollout,
     Standing,
-    blamed_namespace,
 )
 from raftsafe.model.api.answers_consumers import Consumers
 from raftsafe.model.api.queries import ExplainQuery
 from raftsafe.model.api.requests import Nothing
 from raftsafe.model.errors import Rejected
-from raftsafe.node.api import auth, context, privacy, verdicts, views
+from raftsafe.node.api import auth, canary_views, context, privacy, verdicts, views
 from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.base import json_line
 from raftsafe.node.store.records import UNTRIED, Record
@@ -75,7 +74,8 @@ def _refuse_if_undone_to_deleted(record: Record) -> None:
     canary = record.canary
     if canary is None or not (record.deleted and canary.undone) or canary.since_ms != record.updated_ms:
         return
-    if not blamed_namespace(canary.why):
+    verdict = canary_views.latest_verdict(record)
+    if verdict is not None and not verdict.pod:
         message = f"no pod gets {record.name}: the canary of version {canary.version} was undone: {canary.why}"
         raise Rejected(message, code="deleted", hint="there is no earlier value to go back to; put a new one")
 
@@ -109,11 +109,10 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
     standings = _with_window_detail(record, standings, api.services.clock.wall_ms())
     # For each member that this node has lost contact with: since when, and its pods that have not reconnected.
     lost = await api.services.sidecars.orphaned(record)
-    waiting = api.services.canary_waits(record)
-    pause = api.services.canary_pause(record)
+    pause = canary_views.pause(record, api.services.clock.wall_ms())
     # The filter hides the names of the pods that the caller may not see.
     pod_filter = await privacy.filter_for(
-        api.services, [record], itertools.chain(standings, waiting, *(pods for _, pods in lost.values())), pause
+        api.services, [record], itertools.chain(standings, *(pods for _, pods in lost.values()))
     )
     standings = [pod_filter.pod(call.name, pod) for pod in standings]
     lost = {node: (since, [pod_filter.pod(call.name, pod) for pod in pods]) for node, (since, pods) in lost.items()}
@@ -132,14 +131,12 @@ async def rollout(api: AdminApi, call: Call[Nothing, Nothing]) -> Rollout:
         applying=views.applying(record, api.services.clock.wall_ms()),
         untried=record.mark == UNTRIED,
         no_canary=record.no_canary or UNSET,
-        skipped=pod_filter.workloads(call.name, views.skipped(record)),
-        waiting=pod_filter.workloads(call.name, waiting),
+        skipped=pod_filter.workloads(call.name, canary_views.gaps(record)),
+        verdict=pod_filter.verdict(call.name, canary_views.latest_verdict(record)),
         # A pod with only an init container is listed separately once it has a version.
         pods=tuple(pod for pod in standings if not pod.init or pod.version is None),
         init_pods=tuple(pod for pod in standings if pod.init and pod.version is not None),
         lost=tuple(LostMember(node=node, since_ms=since, pods=tuple(pods)) for node, (since, pods) in lost.items()),
-        has_passed_a_stage=record.trying is not None and record.trying.tried,
-        passed_version=api.services.passed_version(record),
         pause=UNSET if pause is None else pod_filter.pause(call.name, pause),
     )
 

@@ -1,23 +1,19 @@
-"""Advances each canary (node/store/canary.py) from one pod to all, or undoes it. Pods are named as namespace/name.
+"""Tries each canary's version in one pod of each workload, and then gives it to all pods or undoes it.
 
-Every store node repeatedly reports the health of its pods (report.py), outside the Raft log. The leader collects the
-reports and decides (trial.py, progress.py). Only its decisions are commands in the log, so a new leader or a restarted
-store continues from the last one.
+Every store node reports on its pods outside the Raft log. The leader joins those reports with Kubernetes' lists into
+one *look*, and decides from that and the stored plan (node/store/plan.py) alone. So a new leader needs nothing from the
+old one. Pods are named as namespace/name, and workloads as namespace/Kind/name.
 
-    driver.py     runs on every node: sends the reports, and on the leader commits each step
-    commands.py   turns a step into a command, an audit event and a log line
-    report.py     builds one node's report; recipients.py finds the pods that have the version on trial
-    observer.py   lists pods and workloads in Kubernetes; health.py judges the pods by their status
-    trial.py      joins the reports with that status; progress.py admits the next wave, or undoes the canary
-    stage.py      names the stages; role_facts.py supplies what model/api/roles.py needs for each workload's role
-    seen.py       has the inputs of one decision; undo.py has the result that blames a pod
-    failures.py   decides which reported failures count against the version
-    startup.py    decides the last stage, for pods that read at startup; updates.py follows each restart
-    vacancies.py chooses the workloads that get a first pod; first_pods.py follows each such pod
-    holds.py      lets a held pod pass `verify` before all else; hold_facts.py tells the leader which pods hold
-    pause.py      keeps a paused canary at its first pods; precedence.py decides which of two canaries waits
-    waiting.py    says which workloads a canary waits for
-    suspects.py   finds what else may have caused the failure for which a version is undone
-    cut_off.py    delays a canary for a pod without a connection; podless.py finds workloads whose pod is to come
+    driver.py     runs on every node: sends the reports, and on the leader looks, decides and commits
+    report.py     says what one node knows about its pods
+    observer.py   lists the pods and workloads in Kubernetes, with workloads.py
+    look.py       joins both, and describes each workload
+    decide.py     is the one function that decides: the plan, the turns and the release
+    follow.py     moves one workload's first pod a step; judge.py says whether a pod has failed
+    release.py    follows the rollouts once all pods get the version
+    selection.py  chooses the canaries that run at one time
+    order.py      relates the canaries that need the same workload
+    conclude.py   builds the verdict of a version that settles
+    commands.py   turns a decision into a command, an audit event and a log line
     consumers.py  tells users how the workloads of a secret are configured
 """

@@ -1,104 +1,78 @@
-"""Turns a step of a canary into a command for the Raft log, an audit event and a log line."""
+"""Turns a decision into a command for the Raft log, an audit event and a log line."""
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterator
 from typing import Any
 
-from raftsafe.node.canaries.progress import Rollback
-from raftsafe.node.canaries.startup import WorkloadStep
-from raftsafe.node.canaries.trial import Step
-from raftsafe.node.store import commands
-from raftsafe.node.store.canary import FirstPod
-from raftsafe.node.store.commands import one_line
+from raftsafe.model.canaries import Cause
+from raftsafe.node.store import commands, proposing
+from raftsafe.node.store.plan import Plan
 from raftsafe.node.store.records import Record
+from raftsafe.node.store.verdict import Passed, Undone, Untried, Verdict
 from raftsafe.node.writes.committer import AuditEvent
 
 log = logging.getLogger("node.canary")
 
 
+def sentence(verdict: Undone) -> str:
+    """Word an undo. The sentence begins with the pod, which is all that a store below the level PLANS keeps of it."""
+    words = {
+        Cause.LOST_READINESS: "it was Ready, and lost readiness with this version",
+        Cause.PODS_VANISH: "one pod after the other has disappeared with this version",
+        Cause.PARTNER: f"it was written together with {verdict.detail}, which was undone",
+    }
+    why = words.get(verdict.cause, verdict.detail) or "its sidecar reports a failure"
+    if verdict.was_held:
+        why += "; the pod was held, and never became Ready"
+    return commands.one_line(f"{verdict.pod}: {why}" if verdict.pod else why)
+
+
 def audited_command(
-    step: Step, record: Record, origin: commands.Origin, has_hold: bool = False
-) -> tuple[commands.Command, AuditEvent]:
-    """Build the command for a step of the canary of `record`, and its audit event."""
-    if isinstance(step, Rollback):
-        undo = commands.Undo(name=record.name, if_version=record.version, why=one_line(step.why), **origin)
-        return undo, AuditEvent("canary.undo", {"reason": undo.why})
-    first_pods = None
-    last = None
-    wave_pods = None
-    if isinstance(step, WorkloadStep):
-        first_pods = step.first_pods
-        last = step.last
-        wave_pods = step.wave_pods
-        step = step.admission
-    admit = commands.Admit(
-        name=record.name,
-        index=record.index,
-        wave=step.wave,
-        pod=step.pod,
-        bound=step.bound,
-        untried=step.untried,
-        account=step.account,
-        restart_stage=step.restart_stage,
-        tried=step.tried,
-        skipped=step.skipped,
-        first_pods=first_pods,
-        last=last,
-        pods=wave_pods,
-        has_hold=has_hold,
-        **origin,
-    )
-    fields: dict[str, Any] = {"wave": int(step.wave), "pod": step.pod or None}
-    if wave_pods:
-        fields["pods"] = list(wave_pods)
-    if step.untried:
-        fields["untried"] = True
-    if step.account:
-        fields["serviceaccount"] = step.account
-    if step.restart_stage:
-        fields["restart_stage"] = step.restart_stage
-    if step.skipped:
-        fields["skipped"] = [f"{workload}: {reason}" for workload, reason in step.skipped]
-    if changes := _first_pod_changes(record, first_pods):
-        fields["first_pods"] = changes
-    return admit, AuditEvent("canary.admit", fields)
+    decision: Plan | Verdict, record: Record, origin: commands.Origin, level: int
+) -> tuple[commands.Command, AuditEvent | None]:
+    """Build the command for a decision. A plan is audited only if it gives the version to more pods."""
+    if isinstance(decision, Undone):
+        why = sentence(decision)
+        undo = commands.Undo(**origin, name=record.name, if_version=record.version, why=why, verdict=decision)
+        return undo, AuditEvent("canary.undo", {"reason": why, "cause": decision.cause.value})
+    if isinstance(decision, Passed | Untried):
+        fields: dict[str, Any] = {"untried": True} if isinstance(decision, Untried) else {"passed": True}
+        if decision.gaps:
+            fields["skipped"] = [f"{workload}: {gap}" for workload, gap in decision.gaps]
+        return proposing.settlement(record, decision, origin, level), AuditEvent("canary.admit", fields)
+    command = proposing.advancement(record, decision, origin, level)
+    before = _stored(record)
+    if decision.released_ms and not before.released_ms:
+        return command, AuditEvent("canary.admit", {"wave": 2})
+    admitted = {each.pod for each in decision.participants} - {each.pod for each in before.participants} - {""}
+    return command, AuditEvent("canary.admit", {"wave": 1, "pods": sorted(admitted)}) if admitted else None
 
 
-def _first_pod_changes(record: Record, first_pods: Iterable[FirstPod] | None) -> list[str]:
-    """Describe the step of each workload whose entry differs from the stored one."""
-    stored = record.trying.first_pods if record.trying else ()
-    return [f"{first.workload}: {_describe_first_pod(first)}" for first in first_pods or () if first not in stored]
+def _stored(record: Record) -> Plan:
+    return (record.trying and record.trying.plan) or Plan()
 
 
-def _describe_first_pod(first: FirstPod) -> str:
-    if first.awaits_restart:
-        return f"restart {first.evict}"
-    if first.evict:
-        return f"evict {first.evict}"
-    if first.is_vacant:
-        return "vacant"
-    return first.outcome or f"admit {first.uid}"
+def log_decision(record: Record, decision: Plan | Verdict) -> None:
+    subject = f"version {record.version} of {record.name}"
+    if isinstance(decision, Undone):
+        log.warning("%s was undone: %s", subject, sentence(decision))
+    elif isinstance(decision, Untried):
+        log.warning("%s goes to all pods untried: %s", subject, decision.waiver)
+    elif isinstance(decision, Passed):
+        log.info("%s has passed", subject)
+    elif news := "; ".join(_news(_stored(record), decision)):
+        log.info("%s: %s", subject, news)
 
 
-def log_step(record: Record, step: Step) -> None:
-    """Log a committed step of a canary: a rollback, or the admission of a service account's new pods, of all pods
-    without a test, or of a wave.
-    """
-    if isinstance(step, Rollback):
-        log.warning("version %d of %s was undone: %s", record.version, record.name, step.why)
-    elif isinstance(step, WorkloadStep) and step.wave_pods:
-        log.info("version %d of %s: paused at %s", record.version, record.name, ", ".join(step.wave_pods))
-    elif isinstance(step, WorkloadStep):
-        stage = "paused" if step.last is None else f"restart stage all, except {len(step.last)}"
-        changes = _first_pod_changes(record, step.first_pods) or [stage]
-        log.info("version %d of %s: %s", record.version, record.name, "; ".join(changes))
-    elif step.account and step.restart_stage != "all":
-        log.info("version %d of %s: new pods of %s start with it", record.version, record.name, step.account)
-    elif step.restart_stage:
-        log.info("version %d of %s: restart stage %s", record.version, record.name, step.restart_stage)
-    elif step.untried:
-        log.warning(
-            "version %d of %s goes to all pods without a canary: no pod could test it", record.version, record.name
-        )
-    else:
-        log.info("version %d of %s: wave %d %s", record.version, record.name, step.wave, step.pod)
+def _news(before: Plan, plan: Plan) -> Iterator[str]:
+    known = {(each.workload, each.step, each.obstacle, each.restart_generation) for each in before.participants}
+    for each in plan.participants:
+        if (each.workload, each.step, each.obstacle, each.restart_generation) not in known:
+            details = (each.step, each.pod, each.obstacle, "restart" if each.restart_generation else "")
+            yield f"{each.workload}: {' '.join(filter(None, details))}"
+    if plan.behind and plan.behind != before.behind:
+        yield f"it waits for the canary of {plan.behind}"
+    if plan.is_blocked and not before.is_blocked:
+        yield "it waits for a user"
+    if plan.released_ms and not before.released_ms:
+        yield "all pods get it"

@@ -1,294 +1,192 @@
-"""Reports the health of this node's pods for each canary. On the leader, also advances or undoes each canary."""
+"""Reports on this node's pods for each canary. On the leader, also looks at the cluster, decides and commits."""
 
 import asyncio
-import contextlib
 import logging
-from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from typing import Any, Final
+import math
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Final
 
-from raftsafe.model.api.answers import CanaryWorkload, Pause, Standing
-from raftsafe.model.errors import Retry
+from msgspec.structs import replace
+
+from raftsafe.model.canaries import Cause, Step
+from raftsafe.model.errors import Rejected, Retry, describe_unexpected
 from raftsafe.model.field_changes import FieldChanges
 from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.base.ticks import next_tick
-from raftsafe.node.canaries import hold_facts
-from raftsafe.node.canaries.commands import audited_command, log_step
-from raftsafe.node.canaries.cut_off import connected_pods, digests_of
-from raftsafe.node.canaries.health import Listing
-from raftsafe.node.canaries.observer import MAX_VACANCY_PAUSE_SECONDS, PodObserver
-from raftsafe.node.canaries.progress import Admission, Rollback
-from raftsafe.node.canaries.recipients import find_trial_pods, merge_trial_pods
-from raftsafe.node.canaries.report import CanaryReport, build_report, departures, encode_report, parse_report
-from raftsafe.node.canaries.seen import Seen
-from raftsafe.node.canaries.trial import Step, Trial
-from raftsafe.node.canaries.undo import Undo
+from raftsafe.node.canaries import decide, report, selection
+from raftsafe.node.canaries.commands import audited_command, log_decision
+from raftsafe.node.canaries.look import Listing, Look, survey
+from raftsafe.node.canaries.observer import PodObserver
 from raftsafe.node.certificates.trials import TrialChecker
 from raftsafe.node.delivery.receipts import Receipt
 from raftsafe.node.delivery.rollout import RECEIPTS_PER_TURN
-from raftsafe.node.kube.census import Pod
+from raftsafe.node.kube.kube_api import ApiUnavailable
 from raftsafe.node.raft.node import RaftNode
 from raftsafe.node.raft.staleness import current_members
 from raftsafe.node.store import commands
-from raftsafe.node.store.canary import Wave
 from raftsafe.node.store.overlap import is_live
+from raftsafe.node.store.plan import Plan
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
+from raftsafe.node.store.verdict import Undone, Verdict
 from raftsafe.node.writes.committer import Committer
 
 log = logging.getLogger("node.canary")
 
-PASS_INTERVAL_SECONDS: Final = 1.0
-"""The shortest time between two passes."""
+PASS_SECONDS: Final = 0.25
+"""The shortest time between two reports, and between two looks at a canary whose next step may come at any moment."""
+CALM_SECONDS: Final = 1.0
+"""The same while a canary only watches, or waits for a user."""
+MAX_PAUSE_SECONDS: Final = 30.0
+QUIET_SECONDS: Final = 600.0
+"""After this long without a step, the pause between two looks grows too."""
 SLEEP_PER_WORK_SECOND: Final = 20.0
 """Seconds to sleep per second spent on reports, so that delivery to thousands of pods has priority."""
-DECISION_PAUSE_SECONDS: Final = 0.02
-"""The pause before a decision about many pods, which blocks the event loop for about 0.1 s per 10,000. Raft sends its
-heartbeats meanwhile, so that a report and the decisions on several canaries do not add up to an election timeout.
-"""
-MAX_ACTIVE_CANARIES: Final = 32
-"""Canaries that run at one time. Others wait until one of these ends, and start oldest first."""
-RESERVED_PER_NAMESPACE: Final = 4
-"""Canaries that a namespace may run even beyond MAX_ACTIVE_CANARIES, up to as many again in the whole store."""
-MAX_PAUSED_CANARIES: Final = 64
-"""Paused canaries that are observed at one time, apart from the others. Any further ones stay as they are."""
+SLEEP_PER_LIST_SECOND: Final = 4.0
 FIRST_REPORT_DELAY_SECONDS: Final = 20.0
 """How long a node that has started sends no report. Its pods are still connecting, and would seem to be absent."""
 NODE_AWAY_SECONDS: Final = 10.0
 """The time for the pods of a disconnected or stale store node to move to another one."""
-_MAX_REMEMBERED_PASSES: Final = 1000
-_MAX_SUSPECTED_SECRETS: Final = 1000
-_NO_PODS: Final = Listing(error="there is no API server")
+
+_REPORTS: Final = "canary_reports"
+"""The part of a node's announcement that has its reports, by secret."""
 
 
-def _reserved_canaries(oldest_first: list[Record]) -> list[Record]:
-    """Return the canaries beyond MAX_ACTIVE_CANARIES that run anyway, as the oldest few of their namespace."""
-    counts: Counter[str] = Counter()
-    reserved = []
-    for position, record in enumerate(oldest_first):
-        namespace = record.name.partition("/")[0]
-        counts[namespace] += 1
-        if position >= MAX_ACTIVE_CANARIES and counts[namespace] <= RESERVED_PER_NAMESPACE:
-            reserved.append(record)
-    return reserved[:MAX_ACTIVE_CANARIES]
+@dataclass
+class _Pace:
+    """When the leader looks at one canary. No decision depends on it."""
 
-
-def _observed_pauses(paused: list[Record]) -> list[Record]:
-    """Return the paused canaries that run now. Namespaces take turns, and the newest go first, because an old one may
-    never end.
-    """
-    counts: Counter[str] = Counter()
-    turns = {}
-    newest_first = sorted(paused, key=lambda record: -record.written_ms)
-    for record in newest_first:
-        namespace = record.name.partition("/")[0]
-        counts[namespace] += 1
-        turns[record.name] = counts[namespace]
-    return sorted(newest_first, key=lambda record: turns[record.name])[:MAX_PAUSED_CANARIES]
-
-
-async def _in_slices(receipts: list[Receipt]) -> AsyncIterator[list[Receipt]]:
-    """Yield the receipts in slices, one for each iteration of the event loop, which Raft's heartbeats share."""
-    for first in range(0, len(receipts), RECEIPTS_PER_TURN):
-        yield receipts[first : first + RECEIPTS_PER_TURN]
-        await asyncio.sleep(0)
+    put_index: int
+    due: float = -math.inf
+    task: asyncio.Task[None] | None = None
+    workloads: frozenset[str] = frozenset()
+    """Those of the last listing, which saves a request in the next."""
+    error: str = ""
 
 
 class CanaryDriver:
-    """Runs the canaries on one store node.
-
-    `connected(record)` returns the status of a secret in each pod that is connected to this node, and
-    `receipts(record)` what their sidecars last acknowledged. `departed()` returns the receipts of pods that have
-    recently disconnected. Without an `observer` of the API server, only the reports of the sidecars count.
-    """
+    """Runs the canaries on the store node called `name`."""
 
     def __init__(
         self,
         raft: RaftNode,
         store: Store,
         committer: Committer,
-        connected: Callable[[Record], Awaitable[list[Standing]]],
         clock: Clock,
         name: str,
-        departed: Callable[[], Iterable[Receipt]] = tuple,
+        *,
+        receipts: Callable[[Record], Awaitable[list[Receipt]]],
+        observer: PodObserver,
         checker: TrialChecker | None = None,
-        receipts: Callable[[Record], Awaitable[list[Receipt]]] | None = None,
-        observer: PodObserver | None = None,
         extra_failover_seconds: Callable[[str], float] = lambda member: 0.0,
         build_undo: Callable[[commands.Origin, Record, str], commands.Undo] | None = None,
     ) -> None:
-        """Create the driver for the store node called `name`.
-
-        `connected` returns the status of a secret in each pod that is connected to this node, and `receipts` what the
-        sidecars of those pods last acknowledged. `departed` returns the last receipts of the pods that have recently
-        disconnected. `observer` reads the status of pods from the API server. `build_undo` builds an undo after which
-        an applier still accepts the canary's login.
+        """`receipts` returns what the sidecars that a secret concerns have last told this node. `checker` finds
+        unusable certificates and changed fields. `extra_failover_seconds` returns how much longer than
+        NODE_AWAY_SECONDS the pods of a member need. `build_undo` builds an undo after which an applier still accepts
+        the canary's login.
         """
-        self._build_undo = build_undo
-        self._extra_failover_seconds = extra_failover_seconds
-        """Returns how much longer than NODE_AWAY_SECONDS the pods of a member need, as in a large store."""
-        self._checker = checker
-        """Finds unusable certificates and changed fields in the versions that canaries are trying, or is None."""
-        self._changes: dict[str, FieldChanges] = {}
-        """On the leader, the fields that each active canary changes, by secret name."""
-        self._departed = departed
-        self._receipts = receipts
-        self._observer = observer
         self._raft = raft
         self._store = store
-        self._connected = connected
+        self._committer = committer
         self._clock = clock
         self._name = name
-        self._committer = committer
-        self._trials: dict[str, Trial] = {}
-        """On the leader, what it has seen of each active canary, by secret name."""
-        self._away_since: dict[str, float] = {}  # nodes that are disconnected or stale, and since when
-        self._first_report_at = 0.0
-        """This node sends no report before this monotonic time."""
-        self._last_reports: dict[str, CanaryReport] = {}
-        """The reports that this node announced last, by secret name."""
-        self._passed: dict[str, int] = {}
-        """The last version of each secret that this node has let pass, oldest first."""
+        self._receipts = receipts
+        self._observer = observer
+        self._checker = checker
+        self._extra_failover_seconds = extra_failover_seconds
+        self._build_undo = build_undo
+        self._first_report_at = clock.now() + FIRST_REPORT_DELAY_SECONDS
+        self._has_reports = False
+        """Whether the last announcement had any."""
+        self._paces: dict[str, _Pace] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._away_since: dict[str, float] = {}
+        """The nodes that are disconnected or stale."""
 
     async def run(self) -> None:
-        """Report and decide in a loop, until the task is cancelled."""
+        """Report and lead in a loop, until the task is cancelled."""
         self._first_report_at = self._clock.now() + FIRST_REPORT_DELAY_SECONDS
         try:
             while True:
-                began = self._clock.now()
-                active = self._active_canaries()
-                await self._report(active)
-                report_seconds = self._clock.now() - began
-                await self._lead(active)
-                if active:
-                    await self._rest(report_seconds)
+                if pause := await self.step():
+                    await asyncio.sleep(pause)
                 else:
-                    await next_tick(PASS_INTERVAL_SECONDS)
+                    await next_tick(CALM_SECONDS)
         finally:
-            self._track_only([])
+            for task in self._tasks:
+                task.cancel()
 
-    async def _rest(self, report_seconds: float) -> None:
-        """Sleep in proportion to the work of a pass. A vacancy ends that early, because its pod waits only briefly."""
-        remaining = max(PASS_INTERVAL_SECONDS, SLEEP_PER_WORK_SECOND * report_seconds)
-        interval = max(MAX_VACANCY_PAUSE_SECONDS, report_seconds)
-        while remaining > interval:
-            await asyncio.sleep(interval)
-            remaining -= interval
-            if any(record.trying is not None and record.trying.has_vacancy for record in self._store.canaries()):
-                return
-        await asyncio.sleep(remaining)
+    async def step(self) -> float:
+        """Report, and start the looks that are due. Return the seconds until the next call, or 0 without a canary."""
+        began = self._clock.now()
+        active = selection.active(self._store.canaries(), self._clock.wall_ms())
+        await self._report(active)
+        report_seconds = self._clock.now() - began
+        await self._lead(active)
+        if not active:
+            return 0.0
+        return max(min(map(self._interval, active)), SLEEP_PER_WORK_SECOND * report_seconds)
 
-    def waiting(self, record: Record) -> list[CanaryWorkload]:
-        """Return the workloads that the canary of a secret waits for. Only the leader knows any."""
-        trial = self._trials.get(record.name)
-        return [] if trial is None else trial.waiting(record)
-
-    def pause(self, record: Record) -> Pause | None:
-        """Return the pods at which the paused canary of a secret has stopped. Only the leader knows them."""
-        trial = self._trials.get(record.name)
-        return None if trial is None else trial.pause(record, self._secrets_of, self._clock.now())
-
-    def passed_version(self, record: Record) -> int:
-        """Return the last version of a secret that this node has let pass, or 0. The log does not tell it from a
-        promotion.
-        """
-        return self._passed.get(record.name, 0)
-
-    def _remember_pass(self, record: Record) -> None:
-        self._passed.pop(record.name, None)
-        self._passed[record.name] = record.version
-        if len(self._passed) > _MAX_REMEMBERED_PASSES:
-            del self._passed[next(iter(self._passed))]
-
-    def _active_canaries(self) -> list[Record]:
-        """Return the canaries that run now. A deletion or the wait for an applier suspends a canary."""
-        by_age = {
-            (record.trying.index, record.name): record
-            for record in self._store.canaries()
-            if record.trying is not None
-            and not record.deleted
-            and not record.awaits_applier
-            and not self._is_early(record)
-        }
-        oldest_first: list[Record] = []
-        paused: list[Record] = []
-        for _, record in sorted(by_age.items()):
-            # A pause can last for days, so it must not take the turn of a canary that would end by itself.
-            if record.trying is not None and record.trying.is_paused:
-                paused.append(record)
-            else:
-                oldest_first.append(record)
-        reserved = _reserved_canaries(oldest_first)
-        return oldest_first[:MAX_ACTIVE_CANARIES] + reserved + _observed_pauses(paused)
-
-    def _is_early(self, record: Record) -> bool:
-        """Return whether the canary has no pod yet and must wait for its validity window to begin.
-
-        No pod could try the version before then, and the first pod would lose the version that is valid.
-        """
+    def _interval(self, record: Record) -> float:
         assert record.trying is not None
-        return not record.trying.pods and record.attributes.starts_after(self._clock.wall_ms())
+        plan = record.trying.plan
+        if plan is None or plan.released_ms:
+            return PASS_SECONDS
+        moving = (each for each in plan.participants if each.obstacle is None and not each.is_healthy)
+        is_urgent = not plan.behind and any(each.step is not Step.QUEUED for each in moving)
+        return PASS_SECONDS if is_urgent else CALM_SECONDS
 
     async def _report(self, active: list[Record]) -> None:
-        """Announce a report on each active canary. After the last canary ends, announce that once."""
-        if self._clock.now() >= self._first_report_at and (active or self._last_reports):
-            reports = {}
-            digests = {}
-            holds = {}
-            for record in active:
-                standings = await self._connected(record)
-                digests[record.name] = digests_of(standings)
-                holds[record.name] = hold_facts.announcement(standings)
-                reports[record.name] = await self._report_on(record, standings)
-            self._last_reports = reports
-            encoded = {name: encode_report(report) for name, report in reports.items()}
-            self._raft.announce(canaries=encoded, canary_pods=digests, canary_holds=holds)
+        """Announce a report on each active canary. After the last one has ended, announce that once."""
+        if self._clock.now() < self._first_report_at or not (active or self._has_reports):
+            return
+        reports = {}
+        for record in active:
+            receipts = await self._receipts(record)
+            pods = []
+            # Raft's heartbeats share the event loop.
+            for first in range(0, len(receipts), RECEIPTS_PER_TURN):
+                pods += report.describe(record, receipts[first : first + RECEIPTS_PER_TURN], self._clock.wall_ms())
+                await asyncio.sleep(0)
+            reports[record.name] = tuple(report.build(record, pods))
+        self._has_reports = bool(reports)
+        self._raft.announce(**{_REPORTS: reports})
 
-    async def _report_on(self, record: Record, standings: list[Standing]) -> CanaryReport:
-        """Build the report on this node's pods for one canary. `standings` are those of the connected ones."""
-        receipts = [] if self._receipts is None else await self._receipts(record)
-        departed = list(self._departed())
-        found = [find_trial_pods(record, part, self._clock.wall_ms()) async for part in _in_slices(receipts + departed)]
-        dropped_out = [departure async for part in _in_slices(departed) for departure in departures(record, part)]
-        return build_report(record, standings, dropped_out, merge_trial_pods(found))
+    # -- the leader ----------------------------------------------------------------------------------------------------
 
-    def _track_only(self, records: list[Record]) -> None:
-        """Keep the leader's state for these canaries, and drop it for all others."""
-        self._trials = {record.name: self._trials.get(record.name) or Trial() for record in records}
-        if self._observer is not None:
-            self._observer.keep_only(self._trials)
+    def _keep_only(self, records: list[Record]) -> None:
+        """Forget the other canaries. Their tasks end by themselves, because one may still have to audit its commit."""
+        running = {record.name: record.trying.index for record in records if record.trying}
+        kept = {name: pace for name, pace in self._paces.items() if running.get(name) == pace.put_index}
+        self._paces = {name: kept.get(name) or _Pace(index) for name, index in running.items()}
 
     async def _lead(self, active: list[Record]) -> None:
-        """On a leader with a quorum, take the next step of each active canary. Any other node drops its state."""
-        # While no step can be committed, no timeout may run either: it would undo the canary after the level has risen.
+        """Start a task for each canary that is due, so that a slow list delays no report and no other canary."""
         can_commit = self._raft.leading and self._raft.has_quorum and self._store.level >= LOWEST_WRITABLE
         if not active or not can_commit:
-            self._track_only([])
+            self._keep_only([])
             self._away_since = {}
             return
-        self._track_only(active)
+        self._keep_only(active)
         defects = await self._checker.defects(active) if self._checker else {}
-        self._changes = self._checker.changes(active) if self._checker else {}
-        announced = self._announced("canaries")
-        digests = self._announced("canary_pods")
+        changes = self._checker.changes(active) if self._checker else {}
         away = self._away_nodes()
         for record in active:
-            reports = {node: parse_report(by_secret.get(record.name)) for node, by_secret in announced.items()}
-            # A stale node that has this change of the secret still counts, since it may serve an unhealthy pod.
-            counted_reports = {
-                node: node_report
-                for node, node_report in reports.items()
-                if node not in away or (node_report is not None and node_report.index == record.index)
-            }
-            connected = connected_pods(digests[node].get(record.name) for node in counted_reports)
-            with contextlib.suppress(Retry):  # the next pass tries again
-                await self._advance(record, counted_reports, connected, defects.get(record.name, ""))
+            pace = self._paces[record.name]
+            if (pace.task is None or pace.task.done()) and self._clock.now() >= pace.due:
+                defect = defects.get(record.name) or self._expiry(record)
+                advancing = self._advance(record, pace, changes.get(record.name, FieldChanges()), defect, away)
+                pace.task = asyncio.create_task(advancing)
+                self._tasks.add(pace.task)
+                pace.task.add_done_callback(self._tasks.discard)
 
-    def _announced(self, part: str) -> dict[str, dict[str, Any]]:
-        """Return one unparsed part of the announcements by member, and then by secret."""
-        announced = {node: parts.get(part) for node, parts in self._raft.announcements().items()}
-        return {node: reports if isinstance(reports, dict) else {} for node, reports in announced.items()}
+    def _expiry(self, record: Record) -> str:
+        now_ms = self._clock.wall_ms()
+        has_expired = not is_live(record, now_ms) and record.settled().is_valid(now_ms)
+        return "it has expired, and the version before it has not" if has_expired else ""
 
     def _away_nodes(self) -> set[str]:
         """Return the members that have been disconnected or stale for so long that their pods have moved."""
@@ -303,62 +201,96 @@ class CanaryDriver:
             if now - since >= NODE_AWAY_SECONDS + self._extra_failover_seconds(node)
         }
 
+    async def _advance(self, record: Record, pace: _Pace, changes: FieldChanges, defect: str, away: set[str]) -> None:
+        """Take the next step of one canary. `defect` is why no pod could use its version, or ""."""
+        began = self._clock.now()
+        try:
+            if defect:
+                await self._commit(record, Undone(Cause.DEFECT, detail=commands.one_line(defect)))
+            elif (decision := await self._decide(record, pace, changes, away)) is not None:
+                await self._commit(record, decision)
+        except Retry:
+            pass  # the next look decides again
+        except Exception as error:  # one canary must not stop the others
+            why = error.message if isinstance(error, Rejected) else f"internal error: {describe_unexpected(error)}"
+            self._note(record, pace, why)
+            pace.due = began + CALM_SECONDS
+
+    def _note(self, record: Record, pace: _Pace, error: str) -> None:
+        if error and error != pace.error:
+            log.warning("the canary of %s cannot advance: %s", record.name, error)
+        pace.error = error
+
     async def _decide(
-        self, record: Record, reports: dict[str, CanaryReport | None], connected: set[bytes] | None
-    ) -> Step | None:
-        """Return the next step of a canary from the nodes' reports and the latest pod list, or None to wait."""
-        trial = self._trials[record.name]
-        pods = _NO_PODS if self._observer is None else self._observer.latest(record, trial.candidates)
-        if len(pods.pods) > RECEIPTS_PER_TURN:
-            await asyncio.sleep(DECISION_PAUSE_SECONDS)
-        replicas = self._observer.replicas(record) if self._observer else None
-        seen = Seen(
-            record=record,
-            by_node=reports,
-            listing=pods,
-            now=self._clock.now(),
-            replicas=replicas,
-            connected=connected,
-            changes=self._changes.get(record.name),
-            holds=self._holds_of(record),
-            active=list(filter(None, map(self._store.get, self._trials))),
-        )
-        step = trial.next_step(seen)
-        if isinstance(step, Undo):
-            return trial.explain(record, step, pods, self._secrets_of)
-        return step
+        self, record: Record, pace: _Pace, changes: FieldChanges, away: set[str]
+    ) -> Plan | Verdict | None:
+        """Look at the cluster, and return what is to be stored, if anything."""
+        assert record.trying is not None
+        # The reports are taken first, so that the list shows whether a pod that they call unhealthy is terminating.
+        sidecars, are_complete = self._sidecars(record, away)
+        plan = record.trying.plan
+        listing = await self._list(record, pace) if are_complete else None
+        if listing is None:
+            return decide.without_listing(record, _errors_of_first_pods(plan, sidecars))
+        if len(listing.pods) > RECEIPTS_PER_TURN:
+            await asyncio.sleep(PASS_SECONDS)  # Raft sends its heartbeats before a decision blocks the event loop
+        workloads, unread = survey(record, changes, listing, sidecars)
+        others = (self._store.get(name) for name in self._paces if name != record.name)
+        partners = (self._store.get(name) for name, _ in (plan.partners if plan else ()))
+        running = [other for other in others if other is not None and other.trying is not None]
+        look = Look(listing.wall_ms, workloads, unread, running, list(filter(None, partners)))
+        decision = decide.decide(record, look)
+        return None if decision == plan else decision
 
-    def _holds_of(self, record: Record) -> hold_facts.Holds:
-        return hold_facts.merged(by_secret.get(record.name) for by_secret in self._announced("canary_holds").values())
+    def _sidecars(self, record: Record, away: set[str]) -> tuple[dict[bytes, report.Sidecar], bool]:
+        """Return what the nodes report, and whether each one has that may serve pods."""
+        reports = {}
+        for node, parts in self._raft.announcements().items():
+            by_secret = parts.get(_REPORTS)
+            reports[node] = report.parse(by_secret.get(record.name), record) if isinstance(by_secret, dict) else None
+        are_complete = all(found is not None or node in away for node, found in reports.items())
+        # A stale node's report still counts, since it may serve an unhealthy pod.
+        return report.merge(filter(None, reports.values())), are_complete
 
-    def _secrets_of(self, pod: Pod) -> list[Record]:
-        """Return the secrets that a pod names, and the first ones of its namespace."""
-        named = pod.variables.union(*(sidecar.named for sidecar in pod.sidecars))
-        own = self._store.list(pod.namespace, limit=_MAX_SUSPECTED_SECRETS)
-        return [*own, *filter(None, map(self._store.get, named))]
+    async def _list(self, record: Record, pace: _Pace) -> Listing | None:
+        """Return the listing, or None if the API server fails. Either way, schedule the next."""
+        assert record.trying is not None
+        plan = record.trying.plan or Plan()
+        began = self._clock.now()
+        busy_before = self._observer.busy_seconds
+        listing = None
+        try:
+            expected = pace.workloads.union(each.workload for each in plan.participants)
+            listing = await self._observer.list(record, expected)
+            pace.workloads = frozenset(pod.group for pod in listing.pods if pod.workload)
+            self._note(record, pace, "")
+        except ApiUnavailable as error:
+            self._note(record, pace, f"the API server does not list its pods: {error.reason}")
+        busy_seconds = self._observer.busy_seconds - busy_before
+        quiet_seconds = (self._clock.wall_ms() - record.updated_ms) / 1000 - QUIET_SECONDS
+        if not selection.waits_for_user(record):
+            quiet_seconds = 0
+        interval = CALM_SECONDS if listing is None else self._interval(record)
+        pause = max(interval, SLEEP_PER_LIST_SECOND * busy_seconds, quiet_seconds / 10)
+        pace.due = began + min(pause, MAX_PAUSE_SECONDS)
+        return listing
 
-    async def _advance(
-        self, record: Record, reports: dict[str, CanaryReport | None], connected: set[bytes] | None, defect: str
-    ) -> None:
-        """Commit the next step of a canary, unless there is none or the secret has changed meanwhile. Raises Retry.
-
-        `defect` is the reason why its certificate is unusable, which undoes the canary at once, or "". So does an
-        expiry that applies only to the version on trial.
-        """
-        now_ms = self._clock.wall_ms()
-        if not is_live(record, now_ms) and record.settled().is_valid(now_ms):
-            defect = defect or "it has expired, and the version before it has not"
-        step = Rollback(defect) if defect else await self._decide(record, reports, connected)
-        if step is None or record is not self._store.get(record.name):
+    async def _commit(self, record: Record, decision: Plan | Verdict) -> None:
+        """Commit a decision, unless the secret has changed meanwhile. Raises Retry."""
+        if record is not self._store.get(record.name) or not self._raft.leading:
             return
         origin = commands.node_origin(self._clock, self._name)
-        has_hold = self._trials[record.name].has_hold
-        command, event = audited_command(step, record, origin, has_hold)
+        command, event = audited_command(decision, record, origin, self._store.level)
         if isinstance(command, commands.Undo) and self._build_undo is not None:
-            command = self._build_undo(origin, record, command.why)
-        # This comes first, because another node may show the end of the canary before the commit returns.
-        if isinstance(step, Admission) and step.wave == Wave.OVER and not step.untried:
-            self._remember_pass(record)
-        result = await self._committer.commit(command, event)
-        if result.ok:
-            log_step(record, step)
+            command = replace(self._build_undo(origin, record, command.why), verdict=command.verdict)
+        if (await self._committer.commit(command, event)).ok:
+            log_decision(record, decision)
+
+
+def _errors_of_first_pods(plan: Plan | None, sidecars: dict[bytes, report.Sidecar]) -> dict[str, str]:
+    errors = {}
+    for each in plan.participants if plan else ():
+        sidecar = sidecars.get(report.digest(each.uid)) or sidecars.get(report.digest(each.pod))
+        if sidecar is not None and sidecar.error:
+            errors[each.pod] = commands.one_line(sidecar.error)
+    return errors

@@ -227,7 +227,8 @@ class Greeter:
         except Rejected as error:
             self._refusals.refuse(connection, error.code, error.message, error.hint)
         except Retry as error:
-            self._refusals.unavailable(connection, error.message, error.hint, int(error.after * 1000))
+            code = error.code if error.code == reasons.CANARY_WAIT else reasons.UNAVAILABLE
+            self._refusals.unavailable(connection, error.message, error.hint, int(error.after * 1000), code)
         except Exception as error:  # an untrusted token must not be able to stop the listener
             log.error("greeting failed: %s", type(error).__name__)
             self._refusals.unavailable(connection, f"{self._node} could not verify the token")

@@ -130,11 +130,6 @@ class Hub(SubscriberRegistry):
         records = filter(None, map(self._source.get, requested))
         return any(policy.is_applier(record, namespace, serviceaccount) for record in records)
 
-    def awaits_first_pod(self, namespace: str, serviceaccount: str, pod: str, pod_uid: str) -> bool:
-        """Return whether a canary may be about to admit this new pod as the first of its workload."""
-        canaries = self._source.canaries()
-        return any(policy.awaits_first_pod(record, namespace, serviceaccount, pod, pod_uid) for record in canaries)
-
     def granted_names(self, namespace: str, serviceaccount: str) -> set[str]:
         """Return the names of the secrets that are granted to a workload, whether or not they are valid now."""
         self.update_index()

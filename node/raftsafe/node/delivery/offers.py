@@ -116,6 +116,8 @@ class Offers:
         assert due is not None and newest is not None  # a missing secret is never allowed
         if subscriber.trials and name in subscriber.trials and not trials.has_trial(subscriber, newest):
             subscriber.needs_sync = True  # a promotion sends no value, but it releases a held pod
+        if subscriber.verifies and (newest.trying is not None or subscriber.witnessed):
+            subscriber.follow_canary(newest)
         return self._offer_allowed(subscriber, due, newest)
 
     def _offer_allowed(self, subscriber: Subscriber, due: Record, newest: Record) -> int | None:
@@ -325,7 +327,9 @@ class Offers:
         self._context.counters["syncs_sent"] += 1
         if subscriber.holds:
             subscriber.trials = trials.of(subscriber, self._context.source)
-            self.send(subscriber, m.pack(m.Sync(now.index, now.stale, completes_set, subscriber.trials)))
+        if subscriber.holds or subscriber.witnessed:
+            sync = m.Sync(now.index, now.stale, completes_set, subscriber.trials, bool(subscriber.witnessed))
+            self.send(subscriber, m.pack(sync))
         else:
             self.send(subscriber, _sync_frame(now.index, now.stale, completes_set))
 

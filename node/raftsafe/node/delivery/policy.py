@@ -7,7 +7,7 @@ a secret, not even in the secret's own namespace.
 An allowed secret can still be withheld, for example for lack of space (offers.py, volume_planner.py), but no other
 module can allow one.
 
-A canary admits pods in waves. It can also admit a new pod or a service account, to try the version at startup.
+The plan of a canary names the pods that get its version first.
 
 Only the history shows which withdrawals a pod has missed, and it records no revocation or expiry. So a pod that
 reconnects after a new grant or a renewal keeps its version until it has written the current one. A pod that cannot get
@@ -29,7 +29,6 @@ from msgspec.structs import replace
 
 from raftsafe.model.attributes import NEXT_SUFFIX, NONE, PREVIOUS_SUFFIX
 from raftsafe.node.store import records
-from raftsafe.node.store.canary import admission_index
 from raftsafe.node.store.records import Record, Version
 from raftsafe.sidecar.wire import names, reasons
 
@@ -185,76 +184,39 @@ def removed_fields(newest: Record, passed: Sequence[Version]) -> set[str]:
     return removed
 
 
-def version_for(
-    record: Record, namespace: str, serviceaccount: str, pod: str, pinned: bool, wall_ms: int, on_trial: bool = False
-) -> Record:
-    """Return the version of a secret that is meant for this pod. This does not check access.
+def version_for(record: Record, namespace: str, serviceaccount: str, wall_ms: int, *, on_trial: bool) -> Record:
+    """Return the version of a secret that is meant for a pod. This does not check access.
 
-    Version 0 means that the pod waits until the applier has confirmed a first version. Pass the result of
-    `starts_on_trial` as `on_trial`.
+    Version 0 means that the pod waits until the applier has confirmed a first version. Pass the result of `gets_trial`
+    as `on_trial`.
     """
     if is_applier(record, namespace, serviceaccount):
         return record.for_applier(wall_ms)
     if record.awaits_applier:
         return record.released()
-    return record if on_trial else canary_version(record, namespace, pod, pinned)
+    return record if on_trial else record.settled()
 
 
-def starts_on_trial(
-    record: Record, namespace: str, serviceaccount: str, held: int, *, is_new: bool, pod_uid: str = ""
-) -> bool:
-    """Return whether a pod that can try a version at startup gets the one on trial, or keeps it.
+def gets_trial(record: Record, pod: str, uid: str, in_pod: int, *, can_change: bool) -> bool:
+    """Return whether a pod (namespace/name) gets the version on trial, or keeps it.
 
-    `held` is the version that the pod has, or started with before its file was removed. `is_new` means that it has no
-    files yet. Any other running pod never gets the version, because a container that restarts would read it.
+    `in_pod` is the highest version that the pod has had, because it accepts no older one. `can_change` is false for a
+    running pod that reads the secret only at startup: a container that restarts would read the version, and keep it
+    after an undo.
     """
-    if record.trying is None or not is_admitted(record, namespace, serviceaccount):
-        return False
-    account = f"{namespace}/{serviceaccount}"
-    is_restarting = record.trying.restarts(account) or record.trying.is_first_pod(account, pod_uid)
-    return held == record.version or (is_new and not held and is_restarting)
-
-
-def awaits_first_pod(record: Record, namespace: str, serviceaccount: str, pod: str, pod_uid: str) -> bool:
-    """Return whether the leader may be about to admit this new pod as the first of its workload."""
     canary = record.trying
-    account = f"{namespace}/{serviceaccount}"
-    if (
-        canary is None
-        or record.deleted
-        or record.awaits_applier
-        or not is_granted(record.grants, namespace, serviceaccount)
-    ):
+    if canary is None:
         return False
-    has_vacancy = any(first.may_be_filled_by(namespace, pod) for first in canary.first_pods)
-    return has_vacancy and not (canary.restarts(account) or canary.is_first_pod(account, pod_uid))
+    if in_pod == record.version:
+        return canary.has_admitted
+    plan = canary.plan
+    return can_change and plan is not None and plan.admits(pod, uid)
 
 
-def is_admitted(record: Record, namespace: str, serviceaccount: str) -> bool:
-    """Return whether pods of this service account may have started with the version on trial."""
-    return record.trying is not None and record.trying.account_index(f"{namespace}/{serviceaccount}") > 0
-
-
-def earlier_trial_version(record: Record, version: int) -> Record | None:
-    """Return `version` of the secret if it was on trial earlier in the running canary, or else None.
-
-    A write during a canary can put a newer version on trial. A pod that started with the earlier one accepts no older
-    version, and must not get the newer one, so it is given this record. Its grants, validity window and deletion are
-    those that apply to the pods outside the canary.
-    """
-    if record.trying is None or record.awaits_applier or not record.trying.before < version < record.version:
-        return None
-    if (old := record.find(version)) is None:
-        return None
-    return replace(
-        record.former(),
-        version=old.version,
-        written_ms=old.created_ms,
-        fields=old.fields,
-        generation=old.generation,
-        write_id=old.write_id,
-        sealed=old.sealed,
-    )
+def is_witness(record: Record, pod: str) -> bool:
+    """Return whether a canary asks this pod (namespace/name) to repeat its check."""
+    plan = None if record.trying is None else record.trying.plan
+    return plan is not None and any(each.witness == pod for each in plan.participants)
 
 
 def uses_secret(name: str, want: Collection[str], named: Collection[str]) -> bool:
@@ -270,17 +232,6 @@ def is_applier(record: Record, namespace: str, serviceaccount: str) -> bool:
     """Return whether a workload is the secret's applier. That selects its version; it still needs a grant."""
     applier = record.attributes.applier
     return bool(applier) and applier == f"{namespace}/{serviceaccount}"
-
-
-def canary_version(record: Record, namespace: str, pod: str, pinned: bool = False) -> Record:
-    """Return the version on trial if the pod is in the canary, the previous one if not, and otherwise the newest.
-
-    A pod that has `pinned` the secret is in no wave: it cannot try a version, and would keep one that is undone.
-    """
-    canary = record.trying
-    if canary is None or (not pinned and admission_index(record.name, canary, f"{namespace}/{pod}")):
-        return record
-    return record.former()
 
 
 def is_pinned(mode: str, pinned: Container[str], name: str) -> bool:

@@ -67,8 +67,9 @@ class Refusals:
         """
         if connection.ended:
             return
-        self.count += 1
-        self._audit.refused(connection, code, message)
+        if code != reasons.CANARY_WAIT:  # that is part of an ordinary rollout, and repeats every few seconds
+            self.count += 1
+            self._audit.refused(connection, code, message)
         retry_ms = min(round(self._clock.uniform(0.5 * after_ms, 1.5 * after_ms)), m.MAX_DELAY_MS) if after_ms else 0
         refused = m.Refused(code[: m.MAX_WORD], message[: m.MAX_TEXT], hint[: m.MAX_TEXT], retry_ms)
         connection.say_goodbye(refused, self._clock.now())

@@ -6,7 +6,7 @@ that names a secret without a grant, or for one that has no space for it. But a 
 version on trial (the one in a canary) fails that canary.
 
 The hub holds this node's subscribers, which are the streams of the connected sidecars. A secret is "left out" of a pod
-that has no space for it. `record.trying` is the running canary, which admits pods in waves.
+that has no space for it. `record.trying` is the running canary.
 
 A failure to render leaves a pod incomplete. A failure to notify does not, because the files are in place.
 """
@@ -25,7 +25,6 @@ from raftsafe.node.delivery import policy
 from raftsafe.node.delivery.hub import Hub
 from raftsafe.node.delivery.orphans import Orphans
 from raftsafe.node.delivery.receipts import Receipt, why_left_out
-from raftsafe.node.store.canary import Canary, admission_index
 from raftsafe.node.store.records import Record
 from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 from raftsafe.sidecar.wire import messages as m
@@ -78,26 +77,15 @@ async def standings(hub: Hub, record: Record, clock: Clock, stale: Callable[[], 
             yield standing_of(record, receipt, clock.wall_ms(), False, hub.index)
 
 
-async def connected_standings(hub: Hub, record: Record, clock: Clock, stale: Callable[[], bool]) -> list[Standing]:
-    """Return the standings of the connected pods that the secret concerns, at a cost that depends only on those.
-
-    A pod of a canary's first wave is included even if it has lost its grant, so that the canary learns that it cannot
-    try the version.
-    """
-    evaluate = _evaluator(record, clock, stale, hub.index, concerns)
-    by_pod = await _standings_by_pod(hub, list(hub.affected_subscribers(record)), evaluate)
-    first_wave = dict(record.trying.pods) if record.trying else {}
-    for name in first_wave:
-        namespace, _, pod = name.partition("/")
-        for receipt in hub.receipts_of(hub.subscribers_of_pod(namespace, pod)):
-            if not policy.is_granted(record.grants, namespace, receipt.serviceaccount):
-                by_pod.setdefault(receipt.key, standing_of(record, receipt, clock.wall_ms(), stale(), hub.index))
-    return list(by_pod.values())
-
-
 async def affected_receipts(hub: Hub, record: Record) -> list[Receipt]:
     """Return the receipts of the connected sidecars that a change of the secret may concern."""
     return await _collect(hub.receipts_of(list(hub.affected_subscribers(record))))
+
+
+async def canary_receipts(hub: Hub, record: Record) -> list[Receipt]:
+    """Return those receipts, and the ones of init containers that have just written their pod's first files."""
+    inits = [receipt for receipt in hub.departed_receipts() if receipt.mode == "init"]
+    return [receipt for receipt in await affected_receipts(hub, record) if concerns(record, receipt)] + inits
 
 
 async def all_receipts(hub: Hub) -> list[Receipt]:
@@ -201,12 +189,12 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
     """
     pinned = policy.is_pinned(receipt.mode, receipt.pinned, newest.name)
     is_applier = policy.is_applier(newest, receipt.namespace, receipt.serviceaccount)
-    on_trial = started_on_trial(newest, receipt)
+    on_trial, started_on_trial = (False, False) if is_applier else _part_in_canary(newest, receipt, pinned=pinned)
     # The version that this pod is meant to have, which is older than `newest` outside a canary.
-    due = policy.version_for(newest, *receipt.key, pinned, wall_ms, on_trial)
+    due = policy.version_for(newest, receipt.namespace, receipt.serviceaccount, wall_ms, on_trial=on_trial)
     reason, detail = _obstacle(due, newest, receipt, wall_ms) or _progress(due, receipt, stale, applied, newest.version)
     admitting_canary = newest.trying if due is newest and not is_applier else None
-    in_canary_since = _admitted_at(due.name, admitting_canary, receipt)
+    in_canary_since = 0 if admitting_canary is None or started_on_trial else admitting_canary.index
     waited_for = reason not in reasons.NOT_WAITED_FOR
     is_healthy = None
     problem = ""
@@ -221,7 +209,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         is_healthy = None
         problem = ""
         detail = "waits for room for a third password"
-    if on_trial and is_healthy:
+    if started_on_trial and is_healthy:
         is_healthy = None  # its sidecar cannot see whether the application has started
     # An application that has not started has not read any version yet.
     pinned = pinned and _has_started(receipt, due.name)
@@ -245,7 +233,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         pinned=pinned or report.notify == RESTART_DUE,
         in_use=_in_use(due.name, receipt) if pinned else None,
         init=receipt.mode == "init",
-        started_on_trial=on_trial,
+        started_on_trial=started_on_trial,
         tries_at_startup=receipt.tries_at_startup,
         notify_kind=receipt.known_notify_kind,
         verifies=receipt.verifies,
@@ -259,11 +247,12 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
     )
 
 
-def _admitted_at(secret: str, canary: Canary | None, receipt: Receipt) -> int:
-    """Return the log index at which a wave has admitted the pod, or 0."""
-    if canary is None:
-        return 0
-    return admission_index(secret, canary, f"{receipt.namespace}/{receipt.pod}")
+def _part_in_canary(record: Record, receipt: Receipt, *, pinned: bool) -> tuple[bool, bool]:
+    """Return whether a running pod is meant to have the version on trial, and whether it has started with it."""
+    placed = receipt.placed.get(record.name, 0)
+    pod = f"{receipt.namespace}/{receipt.pod}"
+    on_trial = policy.gets_trial(record, pod, receipt.pod_uid, placed, can_change=not pinned)
+    return on_trial, on_trial and receipt.tries_at_startup and placed == record.version
 
 
 def _waits_for_room(record: Record, problem: str) -> bool:
@@ -321,18 +310,6 @@ def _is_present(receipt: Receipt, wall_ms: int) -> bool:
     return receipt.mode != "init" and (receipt.connected or 0 <= wall_ms - receipt.since_ms < RECONNECT_GRACE_MS)
 
 
-def started_on_trial(record: Record, receipt: Receipt) -> bool:
-    """Return whether the application of this pod started with the version that is on trial.
-
-    That is possible only in a pod that reads the secret at startup, and whose kind a canary may start with the new
-    version (`tries_at_startup`). The pod is already running, so the version in its files decides.
-    """
-    if not receipt.tries_at_startup or policy.is_applier(record, receipt.namespace, receipt.serviceaccount):
-        return False
-    placed = receipt.placed.get(record.name, 0)
-    return policy.starts_on_trial(record, receipt.namespace, receipt.serviceaccount, placed, is_new=False)
-
-
 def _lost_to_canary(record: Record, receipt: Receipt, before: int) -> bool:
     """Return whether a pod that lacks space for the version on trial would have had the version `before` it.
 
@@ -356,9 +333,8 @@ def _in_use(name: str, receipt: Receipt) -> int | None:
 def application_health(record: Record, receipt: Receipt, wall_ms: int, since: int) -> tuple[bool | None, str]:
     """Return whether the application is healthy with this version (None if unknown), and the problem if it is not.
 
-    `since` is the log index at which a canary admitted the pod, or 0. The version arrives later if an applier, a grant
-    or the validity window delays it. A report about an index before both describes the previous version, unless
-    the files have that index too, as when a wave was widened after the pod got the version.
+    `since` is the log index of the put whose version on trial the pod reloads, or 0. The pod gets that version later.
+    A report about an index before then describes the previous version, unless the files have that index too.
     """
     if since and receipt.trial_indexes:
         since = max(since, receipt.trial_indexes.get(record.name, 0))

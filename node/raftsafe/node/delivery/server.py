@@ -21,7 +21,7 @@ from raftsafe.node.base.clock import Clock
 from raftsafe.node.base.histogram import Histogram
 from raftsafe.node.base.listener.acceptor import Acceptor
 from raftsafe.node.delivery.connection import Connection, Limits
-from raftsafe.node.delivery.first_set import FirstSet
+from raftsafe.node.delivery.first_set import FirstSet, Gate
 from raftsafe.node.delivery.greeter import Greeter, HelloCheck
 from raftsafe.node.delivery.heartbeat import Heartbeat
 from raftsafe.node.delivery.hub import Hub
@@ -29,7 +29,7 @@ from raftsafe.node.delivery.hub_runner import HubRunner
 from raftsafe.node.delivery.orphans import Orphans
 from raftsafe.node.delivery.receipts import Receipt
 from raftsafe.node.delivery.refusals import OVER_LIMIT_RETRY_MS, DeliveryAudit, Refusals
-from raftsafe.node.delivery.rollout import all_receipts, connected_standings, orphaned_standings, standings
+from raftsafe.node.delivery.rollout import all_receipts, orphaned_standings, standings
 from raftsafe.node.delivery.roster import Roster
 from raftsafe.node.delivery.trail import Trail
 from raftsafe.node.store.changes import Change
@@ -92,7 +92,7 @@ class DeliveryServer:
         inherits: Callable[[str], bool] = lambda _: False,
         confirm: Callable[[float], Awaitable[bool]] = always_up_to_date,
         revocations: Revocations | None = None,
-        can_fill_vacancy: Callable[[str, str, str], Awaitable[bool]] | None = None,
+        gate: Gate | None = None,
     ) -> None:
         """Assemble the listener. It learns the state of the node through these functions:
 
@@ -105,7 +105,7 @@ class DeliveryServer:
         - `store()` returns the ID of the store, or "" while it is unknown.
         - `inherits(store)` returns whether this store was restored from that one.
         - `confirm(timeout)` returns whether this node has applied everything that was committed.
-        - `can_fill_vacancy(namespace, pod, uid)` returns whether a canary could admit a new pod as its first.
+        - `gate(workload, hello)` raises Retry while a new pod must wait for a canary.
         """
         self._host = host
         self._wanted_port = port
@@ -129,7 +129,7 @@ class DeliveryServer:
         )
         self.is_large_store = False
         """Whether all nodes together have so many pods that new streams are slow. members.py sets it."""
-        first_set = FirstSet(confirm, stale, clock, hub.is_applier, hub.awaits_first_pod, can_fill_vacancy)
+        first_set = FirstSet(confirm, stale, clock, hub.is_applier, gate)
         self._greeter = Greeter(
             node, check, first_set, self._runner, self._roster, self._refusals, limits, lambda: self.is_large_store
         )
@@ -205,10 +205,6 @@ class DeliveryServer:
     def departed(self) -> list[Receipt]:
         """Return the receipts of the pods that have recently disconnected from this node."""
         return self._hub.departed_receipts()
-
-    async def connected(self, record: Record) -> list[Standing]:
-        """Return the rollout status of the secret in each connected pod."""
-        return await connected_standings(self._hub, record, self._clock, self._stale)
 
     @property
     def pod_count(self) -> int:

@@ -197,6 +197,7 @@ class Subscriber:
         "volume",
         "want",
         "withdrawn",
+        "witnessed",
     )
 
     def __init__(  # noqa: PLR0915 - the docstrings of the fields count as statements
@@ -241,6 +242,8 @@ class Subscriber:
         """The log index at which each version on trial was sent, or was found in the pod when this stream began."""
         self.trials: Mapping[str, int] | None = None
         """If it `holds`: the versions on trial that its last SYNC listed."""
+        self.witnessed = NOTHING
+        """The secrets whose canaries ask it to repeat its check."""
         self.denied: dict[str, str] | None = None
         """The last reason code sent for each secret that it asked for and does not get."""
         self.overflow = False
@@ -319,39 +322,39 @@ class Subscriber:
         return {} if self.report is None else self.report.started or {}
 
     def version_due(self, record: Record, wall_ms: int) -> Record:
-        """Return the version of a secret that is meant for this pod. This does not check access.
-
-        A pod that started with an earlier version on trial gets that one again, because it accepts no older version.
-        """
-        pinned = policy.is_pinned(self.mode, self.pinned, record.name)
-        highest_in_pod = max(self.versions.get(record.name, 0), self.started.get(record.name, 0))
-        on_trial = (
-            self.tries_at_startup
-            and policy.uses_secret(record.name, self.want, self.volume.named if self.volume else ())
-            and policy.starts_on_trial(
-                record, self.namespace, self.serviceaccount, highest_in_pod, is_new=self.is_new, pod_uid=self.pod_uid
-            )
-        )
-        due = policy.version_for(record, self.namespace, self.serviceaccount, self.pod, pinned, wall_ms, on_trial)
+        """Return the version of a secret that is meant for this pod. This does not check access."""
+        pod = f"{self.namespace}/{self.pod}"
+        in_pod = self._highest_version(record.name)
+        can_change = self._can_change(record.name, in_pod)
+        on_trial = policy.gets_trial(record, pod, self.pod_uid, in_pod, can_change=can_change)
+        due = policy.version_for(record, self.namespace, self.serviceaccount, wall_ms, on_trial=on_trial)
         # While the newest version waits for the applier, a pod keeps what it got in a canary, with that one's window.
         if record.kept_trial is not None and due.version < record.kept_trial.version:
             lost = (self.withdrawn or {}).get(record.name, 0)
             if self.versions.get(record.name) == record.kept_trial.version or due.version < lost:
                 return record.released_trial() or due
-        if self.tries_at_startup and due.version < record.version:
-            return policy.earlier_trial_version(record, self._lost_version(record)) or due
         return due
 
-    def _lost_version(self, record: Record) -> int:
-        """Return the version on trial that the pod had before its file was removed, or 0.
+    def _highest_version(self, name: str) -> int:
+        """Return the highest version that the pod has, started with, or had on trial before its file was removed."""
+        lost = (self.lost or {}).get(name)
+        if lost is not None and not lost.replaced_at:
+            return 0  # the store has since given that number to another value
+        return max(self.versions.get(name, 0), self.started.get(name, 0), (self.withdrawn or {}).get(name, 0))
 
-        If the file was removed on an earlier stream, the only evidence is the pod's own report of what it started with.
-        That is trusted only if the canary has allowed this service account to start with the version on trial.
-        """
-        if self.withdrawn and record.name in self.withdrawn:
-            return self.withdrawn[record.name]
-        is_admitted = policy.is_admitted(record, self.namespace, self.serviceaccount)
-        return self.started.get(record.name, 0) if is_admitted else 0
+    def _can_change(self, name: str, in_pod: int) -> bool:
+        """Return whether its application would read a version that it is sent now, and give it up after an undo."""
+        if not self.tries_at_startup:
+            return not policy.is_pinned(self.mode, self.pinned, name)
+        is_starting = self.is_new and not in_pod
+        return is_starting and policy.uses_secret(name, self.want, self.volume.named if self.volume else ())
+
+    def follow_canary(self, record: Record) -> None:
+        """Note whether the canary of a secret asks this pod to repeat its check. The next SYNC says so."""
+        is_witness = policy.is_witness(record, f"{self.namespace}/{self.pod}")
+        if is_witness != (record.name in self.witnessed):
+            self.witnessed = self.witnessed ^ {record.name} or NOTHING
+            self.needs_sync = True
 
     def mark_pending(self, name: str) -> None:
         """Include a secret in the next pass, or make that a full pass if too many have changed.
@@ -410,6 +413,8 @@ class Subscriber:
     def withdraw(self, name: str, record: Record | None) -> bool:
         """Record that the pod loses a secret, and return whether it had it."""
         version = self.versions.pop(name, None)
+        if name in self.witnessed:
+            self.witnessed -= {name}
         if version and record is not None:
             self._remember_trial(record, version)
         return version is not None

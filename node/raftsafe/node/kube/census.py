@@ -1,9 +1,10 @@
 """Asks the API server which pods exist that may use a secret, whether or not they are connected."""
 
+import contextlib
 import functools
 import logging
 import re
-from collections.abc import Callable, Iterable, Mapping, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from typing import Any, Final, NamedTuple, Protocol
 
 from raftsafe.model.errors import describe_unexpected
@@ -11,13 +12,13 @@ from raftsafe.model.grants import cover
 from raftsafe.model.kube import field_reads, kube_paths, pods, weight
 from raftsafe.model.kube import pod as kube_pod
 from raftsafe.model.kube.workload import JOB_KINDS, MAX_WORKLOAD_CHARACTERS, Metadata, Workload
-from raftsafe.model.kube.workloads import RESTARTED_AT, restart_mark
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.kube import health, object_list
 from raftsafe.node.kube.kube_api import KubeApi
 from raftsafe.node.kube.object_list import ObjectList, Turns, path_of
 from raftsafe.node.kube.probes import ProbeTimes
 from raftsafe.node.kube.shared_lists import SharedLists
+from raftsafe.sidecar.settings.notify_rule import RECHECK_SECONDS, VerifyRule, parse_verify
 
 log = logging.getLogger("node.rotation")
 
@@ -72,8 +73,6 @@ class Pod(NamedTuple):
     """namespace/Kind/name of its workload of any kind, or of the pod itself if it has none."""
     revision: str = ""
     """Identifies the template that it was created from."""
-    restarted_at: str | None = None
-    """The restart annotation of that template."""
     has_started: bool = True
     """Its init containers have finished, so it has had all the secrets that it names."""
     probes_only_port: bool = False
@@ -83,6 +82,12 @@ class Pod(NamedTuple):
     """Which fields of its secrets the application gets."""
     probes: ProbeTimes = ProbeTimes()
     """How long its probes can take to show a wrong value."""
+    holds: bool = False
+    """Its check has `hold=yes`."""
+    check_seconds: float = 0.0
+    """For how long after its containers are ready its check may still fail."""
+    watch_seconds: float | None = None
+    """The option `watch` of its check."""
 
     @property
     def kind(self) -> str:
@@ -170,7 +175,19 @@ async def list_objects[Item](
     return objects.items
 
 
-def _group(metadata: Metadata) -> str:
+def revision_of(metadata: Metadata) -> str:
+    """Return `Pod.revision`. A label has at most 63 characters."""
+    return metadata.labels.get("pod-template-hash") or metadata.labels.get("controller-revision-hash") or ""
+
+
+def _checks(pod: kube_pod.Pod, store: str) -> Iterator[VerifyRule]:
+    for env in pods.environments(pod, store):
+        with contextlib.suppress(ValueError):  # the sidecar refuses it too, and never starts
+            if rule := parse_verify(env.get("SAFE_VERIFY", ""), holds=env.get("SAFE_HOLD") == "true"):
+                yield rule
+
+
+def group_of(metadata: Metadata) -> str:
     """Return `Pod.group`. A pod can name any owner, so one with an impossible name counts as none."""
     owner = metadata.canary_workload.kind_and_name
     group = f"{metadata.namespace}/{owner}"
@@ -189,10 +206,7 @@ class Census:
     With `keeps_lists`, a later call may read only the changes.
     """
 
-    def __init__(
-        self, api: KubeApi, store: str, clock: Clock, *, with_finished: bool = False, keeps_lists: bool = True
-    ) -> None:
-        self._phases = [] if with_finished else [LIVE_PODS_SELECTOR]
+    def __init__(self, api: KubeApi, store: str, clock: Clock, *, keeps_lists: bool = True) -> None:
         self._api = api
         self._store = store
         self._clock = clock
@@ -225,7 +239,7 @@ class Census:
 
     def _new_list(self, parse: Callable[[Mapping[str, Any]], Pod | None], scope: Scope) -> ObjectList[Pod]:
         namespace, account = scope
-        selector = ",".join(self._phases + ([] if account == "*" else [kube_paths.by_account(account)]))
+        selector = ",".join([LIVE_PODS_SELECTOR] + ([] if account == "*" else [kube_paths.by_account(account)]))
         return ObjectList(self._api, kube_paths.PODS.matching(namespace), parse, selector, PODS_PER_PAGE)
 
     def _parse_to_keep(self, listed: Mapping[str, Any]) -> Pod | None:
@@ -258,23 +272,26 @@ class Census:
 
     def _with_details(self, known: Pod, pod: kube_pod.Pod) -> Pod:
         metadata = pod.metadata
-        labels = pod.metadata.labels
-        probes = health.probe_times(pod)
+        checks = list(_checks(pod, self._store))
+        # The time for one whole further check counts too, if that is longer.
+        check_seconds = (max(rule.within, RECHECK_SECONDS + rule.timeout) for rule in checks)
         return known._replace(
             variables=pods.variables(pod, self._store),
             verifies=pods.verifies(pod, self._store),
             restarts=pods.restarts(pod, self._store),
             workload=_short_name(metadata.restartable_workload),
-            status=health.of(pod, probes),
+            status=health.of(pod),
             notify_kind=weight.shortened(pods.notify_kind(pod, self._store)),
             owner=_short_name(metadata.controller),
             has_probe=pods.has_probe(pod),
             probes_only_port=pods.probes_only_port(pod),
-            group=_group(metadata),
-            revision=labels.get("pod-template-hash") or labels.get("controller-revision-hash") or "",
-            restarted_at=restart_mark(metadata.annotations.get(RESTARTED_AT)),
+            group=group_of(metadata),
+            revision=revision_of(metadata),
             has_started=pod.status.phase != "Pending",
             rereads=pods.rereads(pod, self._store),
             reads=field_reads.parse(pod, self._store),
-            probes=probes,
+            probes=health.probe_times(pod),
+            holds=pods.holds(pod, self._store),
+            check_seconds=max(check_seconds, default=0.0),
+            watch_seconds=max((rule.watch for rule in checks if rule.watch is not None), default=None),
         )

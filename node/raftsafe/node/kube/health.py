@@ -4,17 +4,17 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from raftsafe.model.api.evidence import MAX_OBSERVATION_SECONDS
 from raftsafe.model.kube import short_verify, weight
 from raftsafe.model.kube.pod import Container, ContainerStatus, Pod, Status, Terminated
 from raftsafe.model.kube.timestamps import milliseconds
 from raftsafe.node.kube import probes as probe_timing
-from raftsafe.sidecar.settings.notify_rule import RECHECK_SECONDS, VerifyRule, parse_verify
 
 CRASH_LOOP_MS: Final = 600_000
 """A container that has run for this long is in no crash loop. The kubelet then resets its back-off."""
 CRASH_JITTER_MS: Final = 10_000
 """How much longer than its last run a container in a crash loop may last."""
+_MAX_HOOK_SECONDS: Final = 300.0
+"""How long a postStart hook is assumed to take at most."""
 _STOPPED_EXIT_CODES: Final = (0, 137, 143)
 """How a container ends that the kubelet stops: gracefully, by SIGKILL, or by SIGTERM."""
 _GATED: Final = "ReadinessGatesNotReady"
@@ -37,6 +37,8 @@ class Health:
     """When the pod last became ready or lost readiness; 0 if unknown."""
     running: bool = False
     """All its containers run, or one of its init containers does."""
+    running_since_ms: int = 0
+    """When the latest of those containers started; 0 if none runs."""
     containers_started: bool = False
     """Its init containers have finished, and all its containers run."""
     leaving: bool = False
@@ -51,9 +53,6 @@ class Health:
     """The name and exit code of that container, in words."""
     startup_seconds: float | None = None
     """The time from the start of its first container until it last became ready; None unless it is ready."""
-    has_readiness_probe: bool = False
-    detection_seconds: float = 0.0
-    """How long its slowest probe takes to show a failure, once all initial delays have passed."""
     allowed_startup_seconds: float = 0.0
     """How long its probes allow a container to start."""
     is_starting: bool = False
@@ -66,16 +65,10 @@ class Health:
     """Until when a container that has crashed repeatedly can be expected to crash again."""
     is_sidecar_down: bool = False
     """The sidecar is not ready, which makes the pod look like one on a NotReady Kubernetes node."""
-    has_hold: bool = False
-    """Its `verify` check has `hold=yes`."""
     is_held: bool = False
     """Its sidecar has not let it become Ready yet. It counts as starting, like a pod with a closed readiness gate."""
-    hold_seconds: float = 0.0
-    """How long that check may take, once the application listens."""
     passes_own_probes: bool = False
     """The kubelet calls each of its containers ready, whatever the hold and its readiness gates say."""
-    check_seconds: float = 0.0
-    """For how long after that a failure of the check does not count."""
     closed_gate: str = ""
     """The readiness gate that alone keeps it from being Ready, if any."""
     lacks_check_port: bool = False
@@ -96,7 +89,7 @@ class Health:
         return self.leaving or (self.containers_ready and not self.ready)
 
 
-def of(pod: Pod, probes: probe_timing.ProbeTimes) -> Health | None:
+def of(pod: Pod) -> Health | None:
     """Summarize the status of a pod's application containers. Return None if it has no status."""
     if (status := pod.status) == Status():
         return None
@@ -108,8 +101,6 @@ def of(pod: Pod, probes: probe_timing.ProbeTimes) -> Health | None:
     # A readiness gate is an extra condition that a pod declares. While one is false, the containers do not count as
     # ready.
     is_gated = readiness.reason == _GATED
-    holding = [each for each in pod.spec.lasting_containers if each.has_hold]
-    rules = list(filter(None, map(_verify_rule, holding)))
     passes_own_probes = bool(main_states) and all(each.ready for each in states)
     containers_ready = passes_own_probes and not is_gated and not pod.is_held
     ready = containers_ready and readiness.is_true
@@ -122,6 +113,7 @@ def of(pod: Pod, probes: probe_timing.ProbeTimes) -> Health | None:
         containers_ready=containers_ready,
         ready_changed_ms=changed_ms,
         running=started or _is_initializing(init_states, native_states),
+        running_since_ms=max((each.started_ms for each in states + init_states if each.state.running), default=0),
         containers_started=started,
         leaving=pod.is_stopped or _has_completed(pod, main_states),
         node_restarted=is_lost,
@@ -129,19 +121,14 @@ def of(pod: Pod, probes: probe_timing.ProbeTimes) -> Health | None:
         crashed_ms=crashed_ms,
         last_crash=last_crash,
         startup_seconds=_startup_seconds(states, changed_ms) if ready else None,
-        has_readiness_probe=any(container.readiness_probe for container in containers),
-        detection_seconds=probes.after_change,
         allowed_startup_seconds=max(map(_allowed_startup_seconds, containers), default=0.0),
         is_starting=not (containers_ready or crashes or _changed_while_running(states, changed_ms)),
         finished=status.has_ended,
         succeeded=status.phase == "Succeeded" and not pod.is_stopped,
         looping_until_ms=max(map(_looping_until_ms, states), default=0),
         is_sidecar_down=pod.is_sidecar_down,
-        has_hold=bool(holding),
         is_held=pod.is_held,
-        hold_seconds=max(map(_hold_seconds, rules), default=0.0),
         passes_own_probes=passes_own_probes,
-        check_seconds=max(map(_check_seconds, rules), default=0.0),
         closed_gate=_closed_gate(pod),
         lacks_check_port=short_verify.lacks_port(pod),
     )
@@ -155,7 +142,7 @@ def probe_times(pod: Pod) -> probe_timing.ProbeTimes:
     started_ms = max(starts) if starts and all(starts) else 0
     # The postStart hooks had ended when the pod became ready. After a later loss of readiness, that says little.
     startup = _startup_seconds(states, pod.status.condition("Ready").changed_ms) if started_ms else None
-    return probe_timing.probe_times(pod.spec, containers, started_ms, min(startup or 0.0, MAX_OBSERVATION_SECONDS))
+    return probe_timing.probe_times(pod.spec, containers, started_ms, min(startup or 0.0, _MAX_HOOK_SECONDS))
 
 
 def _applications(containers: Iterable[Container]) -> list[Container]:
@@ -243,23 +230,6 @@ def _startup_seconds(states: Sequence[ContainerStatus], ready_ms: int) -> float 
     """Return the time from the start of the first container until the pod became ready, or None if unknown."""
     started_ms = min(each.started_ms for each in states)
     return max(0.0, (ready_ms - started_ms) / 1000) if started_ms and ready_ms else None
-
-
-def _verify_rule(sidecar: Container) -> VerifyRule | None:
-    text = next((variable.value for variable in sidecar.env if variable.name == "SAFE_VERIFY"), "")
-    try:
-        return parse_verify(text, holds=True)
-    except ValueError:
-        return None  # the sidecar refuses it too, and never starts
-
-
-def _hold_seconds(rule: VerifyRule) -> float:
-    return rule.delay + rule.within + rule.timeout
-
-
-def _check_seconds(rule: VerifyRule) -> float:
-    """Return `within`, or the time for one whole further check if that is longer."""
-    return max(rule.within, RECHECK_SECONDS + rule.timeout)
 
 
 def _closed_gate(pod: Pod) -> str:

@@ -108,11 +108,6 @@ class KubeApi:
         review = reviews.build_restart_review(account_namespace, account, namespace)
         return await self._post_review(reviews.ACCESS_REVIEWS_PATH, review, reviews.parse_access_review)
 
-    async def may_evict(self, account_namespace: str, account: str, namespace: str) -> bool:
-        """Return whether a service account may evict the pods of `namespace`. Raises ApiUnavailable."""
-        review = reviews.build_eviction_review(account_namespace, account, namespace)
-        return await self._post_review(reviews.ACCESS_REVIEWS_PATH, review, reviews.parse_access_review)
-
     async def close(self) -> None:
         session = self._session
         self._session = None

@@ -138,11 +138,6 @@ def build_restart_review(account_namespace: str, account: str, namespace: str) -
     return _build_account_review(account_namespace, account, restart_rights.to_restart(namespace))
 
 
-def build_eviction_review(account_namespace: str, account: str, namespace: str) -> dict[str, Any]:
-    """Build the SubjectAccessReview for a service account that is to evict pods of `namespace`."""
-    return _build_account_review(account_namespace, account, restart_rights.to_evict(namespace))
-
-
 def _build_account_review(account_namespace: str, account: str, attributes: dict[str, str]) -> dict[str, Any]:
     spec = {
         "user": f"system:serviceaccount:{account_namespace}:{account}",

@@ -138,7 +138,7 @@ def _keep_released(old: Record, record: Record, command: c.Single) -> Record:
     )
     if kept_trial is not None and kept_trial.rotation is not None and old.trying is not None and not old.awaits_applier:
         # The canary may be gone afterwards, and a refusal must still be able to name its pods.
-        pods = tuple((pod, "on trial") for pod, _ in old.trying.pods if pod)[:MAX_HOLDUPS]
+        pods = tuple((pod, "on trial") for pod in old.trying.named_pods)[:MAX_HOLDUPS]
         kept_trial = replace(kept_trial, rotation=replace(kept_trial.rotation, waiting=pods, waiting_count=len(pods)))
     return replace(record, kept=kept, kept_trial=kept_trial)
 

@@ -1,11 +1,12 @@
 """Defines the stored state of a canary: a new version that a few pods try before all pods get it.
 
-Pods are admitted in three waves: one pod, then a quarter, then all. An admitted pod stays admitted, because a pod never
-goes back to a lower version. canary_transitions.py changes this state, and node/canaries/ decides when.
+Its plan (plan.py) says which pods those are. canary_transitions.py changes this state, and node/canaries/ decides when.
+
+Below the level PLANS, a canary stored waves, service accounts and first pods instead. Those columns stay, so that old
+log entries replay as they did, and so that a store which was just upgraded can be rolled back (interim.py).
 """
 
 import enum
-import hashlib
 from typing import Annotated, Final, Literal, NamedTuple
 
 from msgspec import Meta
@@ -15,12 +16,14 @@ from raftsafe.model.attributes import Attributes
 from raftsafe.model.basic import Count, Millis, Name, Positive, since_level
 from raftsafe.model.kube.workload import MAX_WORKLOAD_CHARACTERS
 from raftsafe.model.levels import Level
+from raftsafe.node.store import interim
 from raftsafe.node.store.columns import Stored
+from raftsafe.node.store.plan import Plan
 from raftsafe.node.store.rotation import Rotation
 
 
 class Wave(enum.IntEnum):
-    """The phases of a canary, in order. The numbers are stored."""
+    """The phases of a canary below the level PLANS, in order. The numbers are stored."""
 
     ONE_POD = 1
     QUARTER = 2
@@ -29,8 +32,6 @@ class Wave(enum.IntEnum):
     """The canary has ended successfully. This is only ever commanded, and never stored in a Canary."""
 
 
-WAVES: Final = Wave.ALL_PODS.value
-"""The number of waves."""
 OVER: Final = Wave.OVER.value
 MAX_PODS: Final = 8
 """Pods that can be admitted by name. Another one is admitted only to replace a pod that has dropped out."""
@@ -43,10 +44,8 @@ MAX_SKIPPED: Final = 64
 MAX_FIRST_PODS: Final = 128
 """Workloads in which one pod goes first, and workloads that go last. Like the skipped ones, they have no weight."""
 MAX_UID_CHARACTERS: Final = 64
-_GENERATED_PREFIX_CHARACTERS: Final = 58
-"""Kubernetes cuts the prefix of a generated name to this length."""
 POD_NUMBERS: Final = 1 << 32
-"""The size of the range of `pod_number`."""
+"""The size of the range of the pseudorandom numbers that choose the pods of the second wave."""
 
 Contents = Literal["", "write", "step", "both"]
 """What is on trial: a user's write, a step of a rotation, or both. Empty if the canary began below CHANGE_RULES."""
@@ -79,35 +78,6 @@ class FirstPod(NamedTuple):
     """The number of evictions and admissions so far."""
     outcome: Literal["", "passed", "waived", "dropped"] = ""
     """Empty while the canary waits. waived: no pod could be spared. dropped: it takes no part for the moment."""
-
-    @property
-    def is_vacant(self) -> bool:
-        return not (self.uid or self.outcome)
-
-    @property
-    def is_awaited(self) -> bool:
-        """Whether the canary still waits for this workload's first pod to come, or to pass."""
-        return not self.outcome
-
-    @property
-    def has_passed(self) -> bool:
-        return self.outcome == "passed"
-
-    @property
-    def keeps_place(self) -> bool:
-        """Whether the workload has its one pod with the version, or is going to get it."""
-        return self.is_awaited or self.has_passed
-
-    @property
-    def awaits_restart(self) -> bool:
-        """Whether the canary restarts the workload to get a new pod, because none can be evicted."""
-        return bool(self.evict) and not self.evict_uid
-
-    def may_be_filled_by(self, namespace: str, pod: str) -> bool:
-        """Return whether the workload could have created a pod of this name."""
-        own_namespace, _, kind_and_name = self.workload.partition("/")
-        prefix = f"{kind_and_name.partition('/')[2]}-"[:_GENERATED_PREFIX_CHARACTERS]
-        return self.is_vacant and namespace == own_namespace and pod.startswith(prefix)
 
 
 FirstPods = Annotated[tuple[FirstPod, ...], Meta(max_length=MAX_FIRST_PODS)]
@@ -164,21 +134,13 @@ class Canary(Stored, frozen=True):
     because a running canary does not wait for a skipped workload."""
     has_hold: Annotated[bool, since_level(Level.AUTHORS)] = False
     """The canary has begun with a held pod. Once it has a wave, also if some workload holds only other fields."""
+    stored_plan: Annotated[Plan | None, since_level(Level.PLANS)] = None
+    """Read it as `plan`."""
 
     @property
-    def held_first(self) -> FirstPod | None:
-        """The first pod that must pass `verify`, while the canary has gone no further.
-
-        Its workload is never passed over. The outcome "dropped" means here that it waits for another secret's turn.
-        """
-        is_alone = len(self.first_pods) == 1 and not (self.pods or self.accounts) and self.wave == Wave.ONE_POD
-        if self.has_hold and is_alone and self.first_pods[0].outcome in ("", "dropped"):
-            return self.first_pods[0]
-        return None
-
-    @property
-    def has_vacancy(self) -> bool:
-        return any(first.is_vacant for first in self.first_pods)
+    def plan(self) -> Plan | None:
+        """The plan, or None until the leader has made one."""
+        return self.stored_plan or interim.unpack_plan(self.last)
 
     @property
     def would_bypass_hold(self) -> bool:
@@ -196,41 +158,20 @@ class Canary(Stored, frozen=True):
             return False
         return self.wave > Wave.ONE_POD or len(self.pods) > 1 or bool(self.accounts)
 
-    def account_index(self, account: str) -> int:
-        """Return a log index from which pods of a service account may have started with `version`, or 0 if none may."""
-        may_have_started = self.restart_stage == "all" or any(first.account == account for first in self.first_pods)
-        return dict(self.accounts).get(account, self.index if may_have_started else 0)
-
-    def is_first_pod(self, account: str, uid: str) -> bool:
-        """Return whether this pod is admitted to start with `version`, although others of its account are not."""
-        return bool(uid) and any((first.account, first.uid) == (account, uid) for first in self.first_pods)
-
     def without_restarts(self) -> Canary:
         """Return the canary as it was before any pod was to start with `version`, or had tried it."""
-        return replace(self, accounts=(), tried=False, restart_stage="", first_pods=(), last=())
-
-    @property
-    def has_begun_restarts(self) -> bool:
-        """Whether the stage of single first pods is over, and whole workloads restart."""
-        return bool(self.accounts)
+        return replace(self, accounts=(), tried=False, restart_stage="", first_pods=(), last=(), stored_plan=None)
 
     @property
     def has_restarts(self) -> bool:
         """Whether any pod was to start with `version`."""
         return bool(self.accounts or self.first_pods)
 
-    def restarts(self, account: str) -> bool:
-        """Return whether the new pods of a service account start with `version` now."""
-        return self.restart_stage == "all" or account == self.restarting
-
-    @property
-    def restarting(self) -> str:
-        """The service account that was admitted last, or ""."""
-        return self.accounts[-1][0] if self.accounts and not self.undone else ""
-
     @property
     def has_admitted(self) -> bool:
         """Whether any pod may have the version on trial."""
+        if self.stored_plan is not None and self.stored_plan.has_admitted:
+            return True
         return bool(self.pods) or self.has_restarts or self.wave > Wave.ONE_POD
 
     @property
@@ -239,28 +180,8 @@ class Canary(Stored, frozen=True):
         return self.contents in ("step", "both")
 
     @property
-    def first(self) -> str:
-        """The pod that was last admitted by name, as namespace/name, or "" if there is none yet."""
-        return self.pods[-1][0] if self.pods else ""
-
-
-def pod_number(name: str, canary: Canary, pod: str) -> int:
-    """Return the pseudorandom number that orders `pod` (namespace/name) in a canary of the secret `name`.
-
-    It differs from one canary to the next, so that the same pods are not always first.
-    """
-    seed = canary.seed or canary.before
-    return int.from_bytes(hashlib.sha256(f"{name} {seed} {pod}".encode()).digest()[:4], "big")
-
-
-def admission_index(name: str, canary: Canary, pod: str) -> int:
-    """Return the log index from which `pod` (namespace/name) gets the version on trial, or 0 if it is not admitted.
-
-    A pod is admitted by name, in wave 2 if its number is below `bound`, or else in wave 3.
-    """
-    admitted_at = dict(canary.pods).get(pod, 0)
-    if not admitted_at and canary.second and pod_number(name, canary, pod) < canary.bound:
-        admitted_at = canary.second
-    admitted_at = admitted_at or canary.third
-    # A new version can take over the pods of a running canary. They get it from the index of its put.
-    return max(admitted_at, canary.index) if admitted_at else 0
+    def named_pods(self) -> list[str]:
+        """The pods (namespace/name) that were given the version one by one, as every release can read them."""
+        participants = () if self.stored_plan is None else self.stored_plan.participants
+        names = (*(pod for pod, _ in self.pods), *(each.pod for each in participants))
+        return list(filter(None, names))

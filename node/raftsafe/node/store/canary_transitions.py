@@ -2,9 +2,7 @@
 
 The new version is "on trial". Pods outside the canary keep the "settled" version, `Canary.before`.
 
-Pods are admitted to a canary in three waves: one pod, a quarter, and all. `Record.trying` is the running canary, or
-None, and `Record.former()` is the secret as the other pods have it. Applications that read the secret only at startup
-are admitted one pod at a time (`Canary.first_pods`), and then by service account (`Canary.accounts`).
+`Record.trying` is the running canary, or None, and `Record.former()` is the secret as the other pods have it.
 
 A put's `purpose` is "step" for a step of a rotation, and "join" for an edit of the version on trial. It is "continue"
 if the version on trial is put again after the settled version got the same edit. `level` is the store's storage level.
@@ -13,8 +11,9 @@ Below the levels MARKS and CHANGE_RULES, the earlier rules apply, because old lo
 
 from msgspec.structs import asdict, replace
 
-from raftsafe.model.api.evidence import UNCHECKED
+from raftsafe.model.api.answers import UNDONE_BY
 from raftsafe.model.attributes import RECIPE, Attributes, merge
+from raftsafe.model.canaries import Cause, Gap
 from raftsafe.model.errors import Rejected
 from raftsafe.model.levels import Level
 from raftsafe.node.store import commands as c
@@ -22,20 +21,23 @@ from raftsafe.node.store.applier_transitions import change_for_older
 from raftsafe.node.store.authors import AUTOMATIC_UNDO
 from raftsafe.node.store.canary import MAX_ACCOUNTS, MAX_PODS, MAX_SKIPPED, Canary, Contents, Pause, Skipped, Wave
 from raftsafe.node.store.outcomes import refusal
+from raftsafe.node.store.plan import Plan
 from raftsafe.node.store.records import DELETED, UNDONE, UNTRIED, Limits, Record, history_after, trim_history
 from raftsafe.node.store.rotation import Rotation, failed_in_canary, fit_rotation
 from raftsafe.node.store.rotation_transitions import rescheduled
+from raftsafe.node.store.verdict import Undone, Untried
 
 
 def must_undo_first(old: Record, put: c.Put, attributes: Attributes, level: int) -> bool:
     """Return whether a new canary with `attributes` must undo the running one, instead of taking over its pods.
 
-    Taking over is unsafe in five cases. In the last wave, the new version would reach all pods untried. If it is not
-    valid yet, the pods would lose the secret. Pods that started with the running version cannot try another. A pause
-    begins with one pod, and so does the canary that replaces a paused one. With `hold=yes`, a held pod goes first.
+    A version that any pod may have is undone. Below the level PLANS, the pods of a first or second wave were taken
+    over, unless the new version would have bypassed a pause, a held pod or its validity window.
     """
     if level < Level.MARKS or old.trying is None or old.deleted or put.purpose in ("join", "continue"):
         return False
+    if level >= Level.PLANS:
+        return old.trying.has_admitted
     if old.trying.has_restarts or (put.pause and old.trying.is_too_wide_to_pause):
         return True
     if old.trying.would_bypass_hold:
@@ -144,6 +146,39 @@ def in_last_wave(record: Record) -> bool:
     return record.trying is not None and record.trying.wave >= Wave.ALL_PODS and not record.deleted
 
 
+def advance(record: Record, command: c.Advance, index: int) -> Record:
+    """Return the record with another plan for its canary. Raises Rejected."""
+    canary = _require_unchanged(record, command.index)
+    if canary.is_paused and command.plan.released_ms:
+        raise refusal("conflict", f"the canary of {record.name} is paused", "resume it first")
+    canary = replace(canary, stored_plan=command.plan, since_ms=command.t)
+    # `waves` marks the change as progress, and keeps the log index of the last edit.
+    return replace(record, canary=canary, updated_ms=command.t, index=index, waves=(index, record.edited))
+
+
+def settle(record: Record, command: c.Settle, index: int) -> Record:
+    """Return the record after its canary has ended with the version on trial. Raises Rejected."""
+    _require_unchanged(record, command.index)
+    return replace(
+        record,
+        canary=None,
+        verdict=command.verdict,
+        skipped=(),
+        mark=UNTRIED if isinstance(command.verdict, Untried) else record.mark,
+        updated_ms=command.t,
+        index=index,
+        waves=(index, record.edited),
+    )
+
+
+def _require_unchanged(record: Record, index: int) -> Canary:
+    """Return the running canary. Raises Rejected unless the secret's last change has this log index."""
+    canary = _require_running(record)
+    if index != record.index:
+        raise refusal("conflict", f"{record.name} was changed meanwhile", "look at it again")
+    return canary
+
+
 def admit(record: Record, command: c.Admit, index: int, level: int) -> Record:
     """Return the record after an Admit command: with a wider canary, or without one. Raises Rejected."""
     canary = _require_running(record)
@@ -206,7 +241,7 @@ def _with_paused_pods(name: str, canary: Canary, pods: tuple[str, ...], index: i
 def _with_unchecked(skipped: Skipped, canary: Canary) -> Skipped:
     """Add the workloads that the user's check has left out, unless they are named for another reason."""
     named = dict(skipped)
-    added = [(workload, UNCHECKED) for workload in canary.unchecked if workload not in named]
+    added = [(workload, Gap.UNCHECKED.value) for workload in canary.unchecked if workload not in named]
     return (*skipped, *added)[:MAX_SKIPPED]
 
 
@@ -244,8 +279,15 @@ def _with_workloads(canary: Canary, command: c.Admit) -> Canary:
     return canary
 
 
+def verdict_of_undo(command: c.Undo) -> Undone:
+    """Return the verdict that the leader has sent, or else that of a user's undo."""
+    has_own_reason = command.why != UNDONE_BY + command.actor
+    return command.verdict or Undone(Cause.USER, detail=command.why if has_own_reason else "", by=command.actor)
+
+
 def undo(
     record: Record,
+    verdict: Undone,
     why: str,
     t: int,
     index: int,
@@ -262,7 +304,13 @@ def undo(
     canary = _require_running(record)
     settled_version = record.find(canary.before)
     assert settled_version is not None, "it stays in the history"
-    history = trim_history(history_after(record, level, trial=UNDONE), limits)
+    *older, tried = history_after(record, level, trial=UNDONE)
+    if level >= Level.PLANS:
+        tried = replace(tried, verdict=verdict)
+    history = trim_history((*older, tried), limits)
+    # Only the time of a release stays, which tells users that any pod may have had the version.
+    remnant = canary.stored_plan and Plan(released_ms=canary.stored_plan.released_ms)
+    ended = replace(canary, rotation=None, first_pods=(), last=(), unchecked=(), stored_plan=remnant)
     rotation = canary.rotation
     # A canary that began below level CHANGE_RULES does not record its contents, so compare the rotations.
     had_step = canary.has_step if canary.contents else _is_step(rotation, record.rotation)
@@ -273,7 +321,7 @@ def undo(
         # If the secret was deleted before the canary began, it is deleted again.
         deleted=settled_version.mark == DELETED,
         attributes=canary.attributes,
-        canary=replace(canary, since_ms=t, undone=True, why=why, rotation=None, first_pods=(), last=(), unchecked=()),
+        canary=replace(ended, since_ms=t, undone=True, why=why),
         rotation=fit_rotation(rotation, canary.attributes, settled_version.created_ms),
     )
     return undone if fallback is None else replace(undone, **asdict(fallback))

@@ -41,11 +41,11 @@ MAX_EARLY_WRAPPED_BYTES: Final = 64
 KINDS: Final[dict[str, type[Command]]] = {kind.__struct_config__.tag: kind for kind in get_args(Command)}
 _OPTIONAL_COLUMNS: Final = (
     *("purpose", "removes_applier", "defect", "author", "untouched", "no_canary"),
-    *("if_index", "fallback", "withdraws", "released", "without_overlap", "keeps"),
+    *("if_index", "fallback", "withdraws", "released", "without_overlap", "keeps", "verdict"),
 )
 """Columns that a command can do without below their level. Without `purpose`, an edit of both versions restarts the
 canary. Without `defect`, the leader undoes it. Without `keeps`, the history drops its oldest version. Without
-`author` and `untouched`, the history says less. Without the others, an applier works as in 0.4.0."""
+`author`, `untouched` and `verdict`, the history says less. Without the others, an applier works as in 0.4.0."""
 _ORIGIN_KEYS: Final = Origin.__required_keys__
 
 

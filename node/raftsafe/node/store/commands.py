@@ -42,7 +42,9 @@ from raftsafe.node.store.canary import (
     Wave,
 )
 from raftsafe.node.store.columns import FieldBits, Generation, Sealed, Sizes, Stored, Wrapped, WriteId
+from raftsafe.node.store.plan import Plan
 from raftsafe.node.store.rotation import Rotation
+from raftsafe.node.store.verdict import Passed, Undone, Untried
 from raftsafe.sidecar.wire import names
 
 RID_SIZE: Final = 16
@@ -236,7 +238,7 @@ class Rollback(_Guarded, frozen=True, kw_only=True, tag="rollback"):
 
 
 class Admit(_Named, frozen=True, kw_only=True, tag="admit"):
-    """Admits more pods to a canary, or ends it successfully."""
+    """Below the level PLANS: admits more pods to a canary, or ends it successfully."""
 
     since: ClassVar[int] = Level.CANARIES
     index: Positive
@@ -246,7 +248,7 @@ class Admit(_Named, frozen=True, kw_only=True, tag="admit"):
     pod: str = ""
     """The pod of wave 1, as namespace/name."""
     bound: Annotated[int, Meta(ge=0, le=POD_NUMBERS)] = 0
-    """In wave 2, pods with a lower number (canary.pod_number) are admitted."""
+    """In wave 2, pods with a lower number are admitted."""
     untried: Annotated[bool, since_level(Level.MARKS)] = False
     """The canary ends although no pod has tried the version."""
     account: Annotated[str, since_level(Level.APPLICATIONS)] = ""
@@ -291,6 +293,24 @@ class Admit(_Named, frozen=True, kw_only=True, tag="admit"):
             raise Rejected("wave 1, and no other, names one pod as namespace/name")
 
 
+class Advance(_Named, frozen=True, kw_only=True, tag="advance"):
+    """Replaces the plan of a canary."""
+
+    since: ClassVar[int] = Level.PLANS
+    index: Positive
+    """The log index of the secret's last change when this was decided. Any other is a conflict."""
+    plan: Plan
+
+
+class Settle(_Named, frozen=True, kw_only=True, tag="settle"):
+    """Ends a canary by giving its version to all pods for good."""
+
+    since: ClassVar[int] = Level.PLANS
+    index: Positive
+    """The log index of the secret's last change when this was decided. Any other is a conflict."""
+    verdict: Passed | Untried
+
+
 class Resume(_Guarded, frozen=True, kw_only=True, tag="resume"):
     """Lets a paused canary continue."""
 
@@ -308,6 +328,8 @@ class Undo(_Guarded, frozen=True, kw_only=True, tag="undo"):
     if_index: Annotated[Positive | None, since_level(Level.EVIDENCE)] = None
     """The log index that the secret's last change must have, or None for any."""
     fallback: Annotated[Fallback | None, since_level(Level.EVIDENCE)] = None
+    verdict: Annotated[Undone | None, since_level(Level.PLANS)] = None
+    """None if a user has asked for the undo."""
 
 
 class NoteRotation(_Named, frozen=True, kw_only=True, tag="note_rotation"):
@@ -408,7 +430,7 @@ class Batch(_Base, frozen=True, kw_only=True, tag="batch"):
                 raise Rejected("a change in the batch has an id, time or actor of its own")
 
 
-Single = Part | Delete | Undelete | Rollback | Admit | Resume | Undo | NoteRotation | NoteApplier
+Single = Part | Delete | Undelete | Rollback | Admit | Advance | Settle | Resume | Undo | NoteRotation | NoteApplier
 """A command that changes one record and keeps it."""
 Command = Single | Purge | AddKey | ReplaceKey | Reseal | RaiseLevel | SetQuota | Batch
 

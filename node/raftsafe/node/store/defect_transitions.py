@@ -8,12 +8,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from raftsafe.model.canaries import Cause
 from raftsafe.model.levels import Level
 from raftsafe.node.store import applier_transitions as appliers
 from raftsafe.node.store import canary_transitions as canaries
 from raftsafe.node.store import commands as c
 from raftsafe.node.store.canary import Canary
 from raftsafe.node.store.records import DELETED, UNDONE, Limits, Record
+from raftsafe.node.store.verdict import Undone
 
 
 def undo_if_defective(old: Record | None, record: Record, command: c.Single, limits: Limits, level: int) -> Record:
@@ -23,19 +25,21 @@ def undo_if_defective(old: Record | None, record: Record, command: c.Single, lim
     """
     if not (isinstance(command, c.Put) and command.defect and command.canary) or level < Level.APPLICATIONS:
         return record
+    verdict = Undone(Cause.DEFECT, detail=command.defect)
     if record.trying is None:  # a new or deleted secret, whose value would go to all pods without a canary
         canary = Canary(record.version, 0, record.attributes, record.index, command.t, contents="write")
         deleted_version = None if old is None else record.find(old.version)
         # There is no deleted version to return to, so store this one as deleted and undone.
         if old is None or deleted_version is None or deleted_version.mark != DELETED:
             canary = replace(canary, undone=True, why=command.defect)
-            return replace(record, deleted=True, mark=UNDONE, canary=canary)
+            stored = verdict if level >= Level.PLANS else None
+            return replace(record, deleted=True, mark=UNDONE, canary=canary, verdict=stored)
         # The secret was deleted. Give it a canary, so that the undo below returns it to the deleted version.
         attributes = old.attributes.with_always_canary(bool(record.attributes.always_canary))
         canary = replace(canary, before=old.version, attributes=attributes, rotation=old.rotation)
         record = replace(record, mark="", canary=canary)
     # The undo writes a new version, which waits for the applier like any other.
-    undone = canaries.undo(record, command.defect, command.t, record.index, limits, level, command.fallback)
+    undone = canaries.undo(record, verdict, command.defect, command.t, record.index, limits, level, command.fallback)
     return appliers.wait_for_applier(record, undone, command, level)
 
 

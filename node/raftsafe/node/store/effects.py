@@ -100,7 +100,7 @@ def _canary_report(before: SecretState, after: SecretState | None, command: Chan
 def _canary_fate(trial: Record, after: SecretState, command: Change) -> Fate:
     """Classify what the command did to the canary of the version `trial`."""
     if after.trial is None:
-        return Fate.FINISHED if isinstance(command, c.Admit) else Fate.CANCELLED
+        return Fate.FINISHED if isinstance(command, c.Admit | c.Settle) else Fate.CANCELLED
     if after.phase is Phase.DELETED:
         return Fate.PAUSED
     if after.trial.version == trial.version or _purpose(command) == "continue":
@@ -125,7 +125,7 @@ def _rotation_fate(before: SecretState, after: SecretState, command: Change) -> 
     old = before.rotation
     new = after.rotation
     trial = None if before.trial is None else before.trial.canary
-    step_has_passed = isinstance(command, c.Admit) and trial is not None and trial.has_step
+    step_has_passed = isinstance(command, c.Admit | c.Advance | c.Settle) and trial is not None and trial.has_step
     # The rotation itself has advanced: by a new step, or because the canary of a step has passed.
     if step_has_passed or _purpose(command) == "step":
         return Fate.FINISHED if new is None else Fate.CONTINUED
@@ -250,7 +250,7 @@ def _rotation_due_ms(record: Record, command: Change) -> int | None:
 
     This applies only to a user's edit or the end of a canary, and only while no rotation is in progress.
     """
-    ends_canary = isinstance(command, c.Undo | c.Admit) and record.trying is None
+    ends_canary = isinstance(command, c.Undo | c.Admit | c.Settle) and record.trying is None
     is_edit = isinstance(command, c.Put | c.PatchMeta | c.Undelete) and _purpose(command) != "step"
     if not (is_edit or ends_canary) or record.deleted or record.rotation is None or record.rotation.step:
         return None

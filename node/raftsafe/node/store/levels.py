@@ -33,6 +33,7 @@ RELEASES: Final[Mapping[int, str]] = {
     Level.PAUSES: "0.9.0",
     Level.AUTHORS: "0.10.0",
     Level.ALWAYS_CANARY: "0.11.0",
+    Level.PLANS: "0.12.0",
 }
 """The first release that reads each level."""
 NEWEST: Final = max(RELEASES)

@@ -238,8 +238,8 @@ def slots_full_error(record: Record, now_ms: int) -> Rejected | Retry:
     canary = record.trying
     waiting = () if rotation is None else rotation.waiting
     tried = record.kept_trial and record.kept_trial.rotation
-    on_trial = (*(() if canary is None else canary.pods), *(tried.waiting if tried else ()))
-    pods = [pod for pod, _ in (*waiting, *on_trial) if pod]
+    pods = [pod for pod, _ in (*waiting, *(tried.waiting if tried else ())) if pod]
+    pods += [] if canary is None else canary.named_pods
     # The caller may have no right to see the pods of other namespaces.
     shown = dict.fromkeys(
         pod if namespace_of(pod) == namespace_of(name) else "pods of other namespaces" for pod in pods

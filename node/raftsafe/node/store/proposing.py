@@ -2,18 +2,25 @@
 
 from typing import Final
 
+from raftsafe.model.canaries import Step, Way
 from raftsafe.model.errors import LEVEL_TOO_LOW, Rejected, Retry
-from raftsafe.model.levels import LOWEST_WRITABLE
+from raftsafe.model.levels import LOWEST_WRITABLE, Level
 from raftsafe.node.store import commands as c
-from raftsafe.node.store.canary import Wave
+from raftsafe.node.store import interim
+from raftsafe.node.store.canary import FirstPod, Wave
 from raftsafe.node.store.command_bytes import decode
 from raftsafe.node.store.levels import RELEASES
+from raftsafe.node.store.plan import Participant, Plan
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
+from raftsafe.node.store.verdict import Passed, Untried
 
 _REMOVALS: Final = (c.Revoke, c.Delete, c.Purge, c.Undo)
-_UPKEEP: Final = (c.Admit, c.Resume, c.NoteRotation, c.NoteApplier, c.AddKey, c.ReplaceKey, c.RaiseLevel, c.SetQuota)
-"""These have a few bytes each, and a store needs them to start, or to finish what it has begun."""
+_UPKEEP: Final = (
+    *(c.Admit, c.Advance, c.Settle, c.Resume, c.NoteRotation, c.NoteApplier),
+    *(c.AddKey, c.ReplaceKey, c.RaiseLevel, c.SetQuota),
+)
+"""These are small, and a store needs them to start, or to finish what it has begun."""
 
 
 def require_writable(level: int) -> None:
@@ -41,17 +48,51 @@ def is_essential(store: Store, data: bytes) -> bool:
     return all(isinstance(part, _REMOVALS + _UPKEEP) for part in parts) or store.answered(command.rid) is not None
 
 
-def promotion(record: Record, origin: c.Origin, if_version: int | None) -> c.Admit:
-    """Build the command that ends a canary early, as if it had passed. Raises Rejected."""
+def advancement(record: Record, plan: Plan, origin: c.Origin, level: int) -> c.Advance | c.Admit:
+    """Build the command that stores the plan of the running canary, in a store at `level`."""
+    if level >= Level.PLANS:
+        return c.Advance(**origin, name=record.name, index=record.index, plan=plan)
+    assert record.trying is not None
+    begun = [each for each in plan.participants if each.step is not Step.QUEUED and each.way is not Way.NONE]
+    return c.Admit(
+        **origin,
+        name=record.name,
+        index=record.index,
+        wave=record.trying.wave,
+        first_pods=tuple(map(_as_first_pod, begun)) or None,
+        last=interim.pack_plan(plan),
+        has_hold=any(each.way is Way.HOLD for each in begun),
+    )
+
+
+def _as_first_pod(participant: Participant) -> FirstPod:
+    first = FirstPod(participant.workload, participant.account, participant.since_ms, uid=participant.uid)
+    return first._replace(outcome="passed") if participant.step is Step.PASSED else first
+
+
+def settlement(record: Record, verdict: Passed | Untried, origin: c.Origin, level: int) -> c.Settle | c.Admit:
+    """Build the command that ends the running canary with its version, in a store at `level`."""
+    if level >= Level.PLANS:
+        return c.Settle(**origin, name=record.name, index=record.index, verdict=verdict)
+    return c.Admit(
+        **origin,
+        name=record.name,
+        index=record.index,
+        wave=Wave.OVER,
+        untried=isinstance(verdict, Untried),
+        skipped=interim.as_skipped(verdict),
+    )
+
+
+def check_promotion(record: Record, if_version: int | None, wall_ms: int) -> None:
+    """Raise Rejected unless a user can end the canary early, with its version."""
     name = record.name
     version = record.version
-    canary = record.trying
     if if_version not in (None, version):
         raise Rejected(f"{name} has version {version}, not {if_version}", code="conflict", hint="check it again")
-    if canary is None:
+    if record.trying is None:
         hint = f"`safe history {name}` shows whether the last one was undone"
         raise Rejected(f"{name} has no canary in progress", code="conflict", hint=hint)
-    if not record.attributes.is_within_window(c.time_ms(origin)):
+    if not record.attributes.is_within_window(wall_ms):
         message = f"version {version} of {name} is outside its validity window, so all pods would lose the secret"
         raise Rejected(message, code="conflict", hint="change the window with `safe patch`, or undo the canary")
-    return c.Admit(**origin, name=name, index=record.index, wave=Wave.OVER, untried=not canary.tried)

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from raftsafe.model.attributes import NONE, Attributes, merge
 from raftsafe.model.basic import Mark
+from raftsafe.model.canaries import Cause, Waiver
 from raftsafe.model.errors import DECIDE_ANEW
 from raftsafe.model.levels import Level
 from raftsafe.node.store import authors, canary_requirement
@@ -26,6 +27,7 @@ from raftsafe.node.store.records import (
 )
 from raftsafe.node.store.rotation import Rotation, fit_rotation
 from raftsafe.node.store.state import View
+from raftsafe.node.store.verdict import Undone, Untried
 
 
 def record_after_put(state: View, command: c.Put, index: int, limits: Limits) -> Record:
@@ -49,9 +51,9 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
     # A new secret gets no canary, because it has no version that the other pods could keep.
     if command.canary and old is not None:
         if canaries.must_undo_first(old, command, attributes, level):
-            old = canaries.undo(
-                old, "", command.t, index, limits, level, command.fallback, authors.of_undo(command.actor)
-            )
+            verdict = Undone(Cause.REPLACED, by=command.actor)
+            author = authors.of_undo(command.actor)
+            old = canaries.undo(old, verdict, "", command.t, index, limits, level, command.fallback, author)
         canary = canaries.begin(old, command, index, level)
     keeps_grants = command.grants is None
     skips_canary = command.no_canary and bool(attributes.always_canary)
@@ -82,6 +84,7 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
         author=_author(old, command, level),
         untouched=command.untouched,
         no_canary=skips_canary,
+        verdict=_waived(command, level) if skips_canary else None,
     )
 
 
@@ -90,6 +93,10 @@ def check_grant_count(name: str, count: int, before: int, limits: Limits) -> Non
     if count > max(limits.grants, before):
         message = f"{name} would have more than {limits.grants} grants"
         raise refusal("too_large", message, "use * for the service account, or revoke some")
+
+
+def _waived(command: c.Put, level: int) -> Untried | None:
+    return Untried(Waiver.NO_CANARY, by=command.actor) if level >= Level.PLANS else None
 
 
 def _author(old: Record | None, command: c.Put, level: int) -> str:

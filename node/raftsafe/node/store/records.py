@@ -23,6 +23,7 @@ from raftsafe.node.store.authors import Author
 from raftsafe.node.store.canary import Canary, Skipped
 from raftsafe.node.store.columns import FieldBits, Sealed, Sizes, Stored, WriteId
 from raftsafe.node.store.rotation import CLEANUP, NO_RECIPE, Recipe, Rotation, fit_rotation
+from raftsafe.node.store.verdict import Verdict, abridged
 
 STRING_OVERHEAD_BYTES: Final = 64
 """Added to the length of each field name and each grant: about what one more string costs in memory."""
@@ -119,6 +120,7 @@ class Version(Stored, frozen=True):
     """Bytes counted against `Limits.stored_bytes`. Always computed, never stored."""
     author: Annotated[Author, since_level(Level.AUTHORS)] = ""
     untouched: Annotated[FieldBits, since_level(Level.AUTHORS)] = 0
+    verdict: Annotated[Verdict | None, since_level(Level.PLANS)] = None
 
     def __post_init__(self) -> None:
         """Compute `weight`, including the saved access and rotation settings."""
@@ -174,7 +176,7 @@ class Record(Stored, frozen=True):
     """While `open_grants`: the workloads that were revoked although they had no grant here. They lose a file that they
     have kept from a lost store, and a restore does not grant them the secret."""
     skipped: Annotated[Skipped, since_level(Level.EVIDENCE)] = ()
-    """The workloads that the canary of the current version does not, or did not, wait for."""
+    """Below the level PLANS: the workloads that the canary of the current version has not waited for."""
     kept: Annotated[Kept | None, since_level(Level.EVIDENCE)] = None
     """While `awaits_applier`: the released version, if there is one. None if the wait began below EVIDENCE."""
     kept_trial: Annotated[Kept | None, since_level(Level.EVIDENCE)] = None
@@ -193,6 +195,8 @@ class Record(Stored, frozen=True):
     """
     no_canary: Annotated[bool, since_level(Level.ALWAYS_CANARY)] = False
     """The current version is UNTRIED because its writer has skipped the canary that the secret requires."""
+    verdict: Annotated[Verdict | None, since_level(Level.PLANS)] = None
+    """How the canary of the current version has ended. Read it through verdict_lookup.py, which knows every level."""
 
     def __post_init__(self) -> None:
         """Compute `weight`."""
@@ -209,7 +213,8 @@ class Record(Stored, frozen=True):
         """Return the current content as a Version, which is the form that the history uses."""
         written = self.version, self.written_ms, self.fields, self.generation, self.write_id, self.sealed
         # None is for `access`, which is saved only when a restore replaces the version.
-        return Version(*written, self.mark, None, recipe, author=self.author, untouched=self.untouched)
+        verdict = self.verdict and abridged(self.verdict)
+        return Version(*written, self.mark, None, recipe, author=self.author, untouched=self.untouched, verdict=verdict)
 
     @property
     def recipe(self) -> Recipe:
@@ -258,6 +263,7 @@ class Record(Stored, frozen=True):
             author=author,
             untouched=0,
             no_canary=False,
+            verdict=None,
         )
 
     @property
@@ -423,6 +429,7 @@ class Record(Stored, frozen=True):
             author=old.author,
             untouched=old.untouched,
             no_canary=False,
+            verdict=old.verdict,
             rotation=fit_rotation(kept.rotation, kept.attributes, old.created_ms),
         )
 

@@ -38,9 +38,11 @@ from raftsafe.node.store.columns import (
     validate,
 )
 from raftsafe.node.store.levels import RELEASES
+from raftsafe.node.store.plan import Plan
 from raftsafe.node.store.quotas import Quotas
 from raftsafe.node.store.records import Access, Kept, Record, Version, patterns_weight
 from raftsafe.node.store.state import State
+from raftsafe.node.store.verdict import Verdict
 
 CHUNK_ROWS: Final = 256
 CHUNK_BYTES: Final = 256 << 10
@@ -187,12 +189,20 @@ def estimate(state: State) -> int:
 def _canary_bytes(canary: Canary) -> int:
     name_count = len(canary.last) + len(canary.unchecked)
     workload_bytes = len(canary.first_pods) * _MAX_FIRST_POD_BYTES + name_count * MAX_SKIPPED_BYTES
+    workload_bytes += len(msgspec.msgpack.encode(canary.stored_plan))
     return 4352 + 336 * len(canary.pods) + workload_bytes + patterns_weight(canary.attributes)
 
 
 def _chunks(header: dict[str, Any], rows: Iterator[tuple[Any, ...]], level: int) -> Iterator[bytes]:
-    """Yield the encoded header, and then the rows grouped into chunks. A nested Struct is encoded as its columns."""
-    packer = msgpack.Packer(default=lambda nested: [column.get(nested) for column in _columns_at(type(nested), level)])
+    """Yield the encoded header, and then the rows grouped into chunks."""
+
+    def as_row(nested: Stored | Plan | Verdict) -> Any:
+        """A plan or a verdict has no columns, and is an array at every level that has it."""
+        if isinstance(nested, Plan | Verdict):
+            return msgspec.to_builtins(nested)
+        return [column.get(nested) for column in _columns_at(type(nested), level)]
+
+    packer = msgpack.Packer(default=as_row)
     yield packer.pack(header)
     packed: list[bytes] = []
     size = 0

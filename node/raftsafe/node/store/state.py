@@ -7,6 +7,8 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
+import msgspec
+
 from raftsafe.model.levels import Level
 from raftsafe.node.store.levels import RELEASES
 from raftsafe.node.store.quotas import NO_USAGE, Quotas, Usage, namespace_of
@@ -75,8 +77,11 @@ class AnsweredRequests:
 
 
 def _author_bytes(record: Record) -> int:
+    """Return the size of the authors and the verdicts of all versions, which have no weight."""
     authors = record.author + "".join([old.author for old in record.history])
-    return len(authors.encode()) + _AUTHOR_OVERHEAD_BYTES * (len(record.history) + 1)
+    size = len(authors.encode()) + _AUTHOR_OVERHEAD_BYTES * (len(record.history) + 1)
+    verdicts = list(filter(None, [record.verdict, *[old.verdict for old in record.history]]))
+    return size + len(msgspec.msgpack.encode(verdicts)) if verdicts else size
 
 
 class State:

@@ -302,6 +302,10 @@ def _record_after(state: View, command: c.Single, index: int, limits: Limits) ->
     if isinstance(command, c.Admit):
         admitted = canaries.admit(record, command, index, level)
         return rotations.after_wave(record, admitted, command.t) if level >= Level.CHANGE_RULES else admitted
+    if isinstance(command, c.Advance):
+        return canaries.advance(record, command, index)
+    if isinstance(command, c.Settle):
+        return rotations.after_wave(record, canaries.settle(record, command, index), command.t)
     if isinstance(command, c.NoteRotation):
         return _note_rotation(record, command, index)
     if isinstance(command, c.NoteApplier):
@@ -328,7 +332,8 @@ def _record_after_guarded(
     if isinstance(command, c.Undo):
         _check_still_current(state, command)
         author = authors.of_undo(command.actor)
-        return canaries.undo(record, command.why, command.t, index, limits, level, command.fallback, author)
+        verdict = canaries.verdict_of_undo(command)
+        return canaries.undo(record, verdict, command.why, command.t, index, limits, level, command.fallback, author)
     return _roll_back(record, command, index, limits, level)
 
 
@@ -353,7 +358,7 @@ def _undelete(record: Record, command: c.Command, index: int) -> Record:
     """
     if isinstance(command, c.Rollback):
         _check_version(command, record)
-        return replace(record, deleted=False, mark="", canary=None, updated_ms=command.t, index=index)
+        return replace(record, deleted=False, mark="", canary=None, verdict=None, updated_ms=command.t, index=index)
     if not record.deleted:
         raise refusal("conflict", f"{record.name} is not deleted", "there is nothing to undo")
     if record.mark in (SUPERSEDED, UNDONE):

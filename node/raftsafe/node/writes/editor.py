@@ -16,6 +16,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from raftsafe.model.attributes import KEPT, Attributes
+from raftsafe.model.canaries import Cause
 from raftsafe.model.errors import Rejected, Retry
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.crypto.decryptor import Decryptor
@@ -26,6 +27,7 @@ from raftsafe.node.store.levels import NEWEST
 from raftsafe.node.store.records import Limits, Record
 from raftsafe.node.store.rotation import Rotation
 from raftsafe.node.store.rules import Action, Fate, state_of
+from raftsafe.node.store.verdict import Undone
 from raftsafe.node.writes.put_builder import PutBuilder
 
 Fields = Mapping[str, bytes]
@@ -243,7 +245,7 @@ class Editor:
 
     def _fallback(self, record: Record) -> commands.Fallback | None:
         """Return what an undo of the running canary must write, or None if that is the settled content as it is."""
-        undone = canary_transitions.undo(record, "", self._now_ms, record.index, Limits(), NEWEST)
+        undone = canary_transitions.undo(record, Undone(Cause.USER), "", self._now_ms, record.index, Limits(), NEWEST)
         if undone.deleted or not undone.attributes.overlap:
             return None
         with contextlib.suppress(Rejected, NotAuthentic):  # an undo must work even if the logins cannot be kept

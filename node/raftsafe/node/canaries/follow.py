@@ -1,0 +1,245 @@
+"""Moves the first pod of one workload as far as a look allows. Pure.
+
+A workload that reloads lends a running pod. Any other gets a pod of a *fresh* template, which is one that is not in
+`Participant.old`. A release brings such a template by itself. Otherwise, the leader orders one restart.
+"""
+
+import math
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from raftsafe.model.canaries import Evidence, Gap, Step, Way
+from raftsafe.model.kube import rolling_update
+from raftsafe.model.kube.workloads import not_replaced, waits_for_unready_pods, wants_pods
+from raftsafe.node.canaries.judge import MAX_LOST_PODS, TIMEOUT_SECONDS
+from raftsafe.node.canaries.look import Look, Pod, Workload
+from raftsafe.node.canaries.report import Fact
+from raftsafe.node.store.plan import MAX_LISTED, RELOAD_SECONDS, Participant
+
+GRACE_SECONDS: Final = 30.0
+"""How long an unready or disconnected pod is given to recover, before it counts as an obstacle."""
+
+
+def has_waited(participant: Participant, seconds: float, look: Look) -> bool:
+    return look.wall_ms >= participant.since_ms + 1000 * seconds
+
+
+def with_old_pods_observed(participant: Participant, workload: Workload, look: Look) -> Participant:
+    """Note whether the settled version still serves, and ask one pod with a check to keep finding that out."""
+    old = [pod for pod in workload.pods if pod.is_old and pod.name != participant.pod]
+    witness = next((pod for pod in old if pod.name == participant.witness and pod.is_connected), None)
+    if witness is None and participant.step is not Step.QUEUED:
+        # A rolling update stops the oldest pod last.
+        witness = next((pod for pod in old if pod.is_connected and pod.spec.verifies), None)
+    participant = replace(participant, witness="" if witness is None else witness.name)
+    if not old:
+        return participant
+    is_failing = (witness is not None and witness.is_unwell) or not any(pod.serves(look.wall_ms) for pod in old)
+    return replace(participant, is_failing=is_failing)
+
+
+def with_first_pod(participant: Participant, workload: Workload, look: Look, preferred: Iterable[str]) -> Participant:
+    """Keep the first pod, find one, or say why there is none. `preferred` are the UIDs that other canaries chose."""
+    if participant.step is Step.QUEUED:
+        return participant
+    if participant.way is Way.NONE:
+        return replace(participant, obstacle=workload.inability or Gap.GONE)
+    if participant.step is not Step.WANTED:
+        participant = _without_unusable_pod(participant, workload, look, set(preferred))
+    if participant.step is not Step.WANTED or participant.lost_pods >= MAX_LOST_PODS:
+        return participant
+    pod = _new_pod(participant, workload, set(preferred)) if participant.restarts else _running_pod(workload, look)
+    if pod is not None:
+        return _admitted(participant, pod, look)
+    if participant.restarts:
+        return _awaiting_restart(participant, workload, look)
+    return _awaiting(participant, _why_none_reloads(participant, workload, look), look)
+
+
+def _without_unusable_pod(participant: Participant, workload: Workload, look: Look, preferred: set[str]) -> Participant:
+    """Give up a first pod that is gone, has started without the version, or is not of the latest release."""
+    pod = workload.find(participant.pod, participant.uid)
+    wanted = replace(participant, step=Step.WANTED, since_ms=look.wall_ms, obstacle=None)
+    if participant.restarts and _has_later_release(participant, workload, pod):
+        return replace(wanted, pod="", uid="", old=_with(participant.old, [participant.revision], workload))
+    if pod is None and participant.step is Step.PASSED:
+        return participant  # its proof stands
+    if pod is None or (participant.restarts and pod.has_old_files):
+        lost_pods = participant.lost_pods + 1
+        return replace(wanted, lost_pods=lost_pods, pod=participant.pod if lost_pods >= MAX_LOST_PODS else "", uid="")
+    # Two canaries that have chosen different pods would keep each other's waiting.
+    has_other_choice = pod.spec.uid not in preferred and any(each.spec.uid in preferred for each in workload.pods)
+    if pod.awaits_files and has_other_choice:
+        return replace(wanted, pod="", uid="")
+    if pod.status.node_restarted and pod.status.crashes > participant.crashes:
+        return replace(_admitted(participant, pod, look), crashes=pod.status.crashes)
+    return participant
+
+
+def _has_later_release(participant: Participant, workload: Workload, first: Pod | None) -> bool:
+    created_ms = 0 if first is None else first.spec.created_ms
+    others = (pod.spec for pod in _fresh(participant, workload.pods) if pod.spec.revision != participant.revision)
+    return any(spec.created_ms > created_ms for spec in others)
+
+
+def _fresh(participant: Participant, pods: Iterable[Pod]) -> list[Pod]:
+    return [pod for pod in pods if pod.spec.revision not in participant.old and pod.spec.uid not in participant.old]
+
+
+def _new_pod(participant: Participant, workload: Workload, preferred: set[str]) -> Pod | None:
+    """Choose among the pods of the latest template. One that has the version already goes first."""
+    fresh = _fresh(participant, workload.pods)
+    if not fresh:
+        return next((pod for pod in workload.pods if pod.has_value), None)
+    latest = (pod for pod in fresh if pod.spec.revision == fresh[-1].spec.revision)
+    able = (pod for pod in latest if pod.has_value or pod.awaits_files)
+    return min(able, key=lambda pod: (not pod.has_value, pod.spec.uid not in preferred), default=None)
+
+
+def _running_pod(workload: Workload, look: Look) -> Pod | None:
+    """Choose a pod that has the version already, or else the newest healthy one, which a rollout does not replace."""
+    able = [pod for pod in reversed(workload.pods) if pod.can_reload and not pod.status.is_disrupted]
+    return min(able, key=lambda pod: (not pod.has_value, not pod.serves(look.wall_ms)), default=None)
+
+
+def _admitted(participant: Participant, pod: Pod, look: Look) -> Participant:
+    return replace(
+        participant,
+        step=Step.STARTING,
+        since_ms=look.wall_ms,
+        pod=pod.name,
+        uid=pod.spec.uid,
+        revision=pod.spec.revision,
+        crashes=0 if participant.restarts else pod.status.crashes,
+        obstacle=None,
+        blocking_pod="",
+        restart_generation=0,
+        witness="" if participant.witness == pod.name else participant.witness,
+    )
+
+
+def _why_none_reloads(participant: Participant, workload: Workload, look: Look) -> Gap | None:
+    if not workload.pods and not _wants_pods(workload):
+        return Gap.GONE
+    running = [pod for pod in workload.pods if pod.spec.has_started]
+    if running and has_waited(participant, GRACE_SECONDS, look):
+        return Gap.NO_POD if any(pod.is_connected for pod in running) else Gap.CUT_OFF
+    return None
+
+
+def _awaiting_restart(participant: Participant, workload: Workload, look: Look) -> Participant:
+    """Order a restart if the current template has old pods. A fresh one brings its pods by itself."""
+    started = [pod.spec.revision for pod in _fresh(participant, workload.pods) if pod.has_old_files]
+    participant = replace(participant, old=_with(participant.old, started, workload))
+    obstacle = why_not_restarted(workload)
+    generation = 0
+    # If a restart has brought no pod in all that time, something reverts it, and would revert any number of them.
+    is_futile = participant.obstacle is Gap.NO_POD and not participant.restart_generation
+    if obstacle is None and not is_futile and not _fresh(participant, workload.listed):
+        generation = current_generation(workload)
+    blocking = _blocking_pod(workload) if has_waited(participant, GRACE_SECONDS, look) else ""
+    if obstacle is None and blocking:
+        obstacle = Gap.UNREADY_POD
+    participant = replace(participant, restart_generation=generation, blocking_pod=blocking)
+    return _awaiting(participant, obstacle, look)
+
+
+def _awaiting(participant: Participant, obstacle: Gap | None, look: Look) -> Participant:
+    if obstacle is None and participant.obstacle not in (None, Gap.NO_POD):
+        return replace(participant, obstacle=None, since_ms=look.wall_ms)
+    if obstacle is None and has_waited(participant, TIMEOUT_SECONDS, look):
+        obstacle = Gap.NO_POD
+    return replace(participant, obstacle=obstacle)
+
+
+def _wants_pods(workload: Workload) -> bool:
+    return workload.document is not None and wants_pods(workload.kind, workload.document)
+
+
+def why_not_restarted(workload: Workload) -> Gap | None:
+    """Return why a restart would bring no pod that can try the version."""
+    if workload.document is None:
+        return Gap.NO_WORKLOAD if workload.pods else Gap.GONE
+    if not _wants_pods(workload):
+        return Gap.GONE
+    if not workload.pods:
+        return None
+    if not workload.may_restart:
+        return Gap.RESTARTS_OFF
+    kept, _ = not_replaced("", workload.document["spec"], [{"name": pod.name} for pod in workload.pods])
+    if len(kept) == len(workload.pods):
+        return Gap.PAUSED
+    return Gap.CANNOT_START if any(Fact.CANNOT_START in pod.sidecar.facts for pod in workload.pods) else None
+
+
+def current_generation(workload: Workload) -> int:
+    """Return the generation of a workload whose current template has pods, or else 0."""
+    document = workload.document
+    if document is None or not rolling_update.is_observed(document):
+        return 0
+    has_pods = bool(workload.pods) and rolling_update.updated(workload.kind, document) > 0
+    return int(document["metadata"].get("generation", 0)) if has_pods else 0
+
+
+def _blocking_pod(workload: Workload) -> str:
+    if workload.document is None or not waits_for_unready_pods(workload.kind, workload.document["spec"]):
+        return ""
+    return next((pod.name for pod in workload.pods if pod.is_old and not pod.status.ready), "")
+
+
+def _with(old: tuple[str, ...], added: Sequence[str], workload: Workload) -> tuple[str, ...]:
+    """Add to `Participant.old`. If that is full, the entries that match no pod make room."""
+    entries = list(dict.fromkeys((*old, *added)))
+    if len(entries) > MAX_LISTED:
+        in_use = {each for pod in workload.listed for each in (pod.spec.revision, pod.spec.uid)}
+        entries = [entry for entry in entries if entry in in_use]
+    return tuple(entries[:MAX_LISTED])
+
+
+def with_surplus_spared(participant: Participant, workload: Workload) -> Participant:
+    """Let new pods start with the settled version if more would wait than the update may take away.
+
+    A StatefulSet or DaemonSet creates every pod from its current template, also the one that replaces an evicted pod.
+    """
+    if workload.kind == "Deployment" or workload.document is None or participant.step is Step.WANTED:
+        return participant
+    unready = (pod for pod in _fresh(participant, workload.pods) if not pod.status.ready)
+    unavailable = [pod for pod in unready if pod.awaits_files or pod.name == participant.pod]
+    unavailable.sort(key=lambda pod: pod.name != participant.pod)
+    allowed = rolling_update.first_step(workload.kind, workload.document).started
+    surplus = [pod.spec.uid for pod in unavailable[max(allowed, 1) :]]
+    return replace(participant, old=_with(participant.old, surplus, workload))
+
+
+def with_progress(participant: Participant, workload: Workload, look: Look) -> Participant:
+    """Take the steps that a first pod has earned. It must not have failed."""
+    pod = workload.find(participant.pod, participant.uid)
+    if pod is None or participant.step in (Step.QUEUED, Step.WANTED, Step.PASSED):
+        return participant
+    now_ms = look.wall_ms
+    if participant.step is Step.STARTING and pod.has_value and pod.status.passes_own_probes:
+        participant = replace(participant, step=Step.CHECKING, since_ms=now_ms)
+    if not pod.is_healthy_with_value:
+        return replace(participant, obstacle=_why_silent(participant, pod, look))
+    if participant.step is Step.CHECKING:
+        seconds = look.watch_seconds(pod, workload)
+        if participant.way is Way.RELOAD and participant.evidence is not Evidence.CHECK:
+            seconds = max(seconds, RELOAD_SECONDS)
+        until_ms = now_ms + math.ceil(1000 * seconds)
+        participant = replace(participant, step=Step.WATCHED, since_ms=now_ms, watched_until_ms=until_ms)
+    if participant.step is Step.WATCHED and now_ms >= participant.watched_until_ms:
+        participant = replace(participant, step=Step.PASSED, since_ms=now_ms)
+    return replace(participant, obstacle=None)
+
+
+def _why_silent(participant: Participant, pod: Pod, look: Look) -> Gap | None:
+    """Return the obstacle if a first pod has long been neither healthy nor able to fail."""
+    is_judged = pod.is_connected and pod.has_value and not pod.status.is_disrupted
+    if is_judged and (pod.status.running or pod.status.ready):
+        return None
+    since_ms = max(participant.since_ms, participant.watched_until_ms)
+    if look.wall_ms < since_ms + 1000 * TIMEOUT_SECONDS:
+        return None
+    return Gap.CUT_OFF if pod.spec.has_started and not pod.is_connected else Gap.NO_POD
