@@ -265,7 +265,7 @@ class Rollout:
     def blocking_pods(self) -> list[str]:
         """The pods that a StatefulSet waits for, in a canary or a restart, as namespace/name."""
         blocked = (first for first in self.first_pods if first.blocking_pod and first.namespace != HIDDEN)
-        return [*self.blocking, *(f"{first.namespace}/{first.blocking_pod.rpartition('/')[2]}" for first in blocked)]
+        return [*self.blocking, *(first.blocking_pod for first in blocked)]
 
     @property
     def first_pods(self) -> Sequence[FirstPod]:

@@ -9,6 +9,8 @@ import pytest
 from raftsafe.node.canaries.consumers import ConsumerFinder
 from raftsafe.sidecar.wire.messages import Report
 
+from .leader import Leader
+
 NAME = "payments/db"
 
 
@@ -17,7 +19,9 @@ class Kubernetes:
 
     def __init__(self, node):
         self.node, self.lists, self.spec = node, defaultdict(list), {"replicas": 2}
-        self.status, self.permits_restarts, self.permits_evictions = 200, True, True
+        self.status, self.permits_restarts = 200, True
+        self.leader = Leader(node)
+        self.leader.will_plan()
 
     async def request(self, method, path, most):
         items = self.lists.get(path.partition("?")[0].rpartition("/")[2])
@@ -25,9 +29,6 @@ class Kubernetes:
 
     async def may_restart(self, *_):
         return self.permits_restarts
-
-    async def may_evict(self, *_):
-        return self.permits_evictions
 
     def add(self, name="web", notify="none", *, verify=False, variable=False, probe=True, kind="StatefulSet",
             namespace="payments", mode="run", ready=True, old=False, version=1, year=1970, unwell="",

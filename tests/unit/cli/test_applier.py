@@ -111,12 +111,12 @@ def test_applier_without_a_grant_is_not_said_to_get_new_versions(do, safe):
     assert "it has no grants; it is the applier (not_granted)" in safe("explain", APPLIER, NAME).text
 
 
-def test_applier_is_not_counted_in_the_waves_of_a_canary(do, server):
+def test_applier_is_not_counted_among_the_pods_that_have_a_canary(do, server):
     do("grant", "payments/*")
     do("put", *ROTATING, "--canary")
     server.node.sidecars.add("api-0", {NAME: 1})
     server.node.sidecars.add("applier-0", {NAME: 2}, serviceaccount="applier")
-    assert "wave 1 of 1: 0 of 1 pod is in the canary" in do("rollout status", code=3)
+    assert "in a canary: 0 of 1 pod has it" in do("rollout status", code=3)
 
 
 def test_rollout_status_shows_why_the_verify_of_an_applier_fails(do, server):

@@ -28,12 +28,10 @@ def notes(safe, server):
     return run
 
 
-def test_patch_during_a_canary_says_that_it_is_on_trial(notes):
+def test_commands_during_a_canary_say_what_became_of_it(notes):
     notes("put", *ROTATING, "--canary")
-    assert "has joined the canary" in notes("patch", "--field", "password", stdin=b"new")
-    assert notes("patch", "--field", "password", "--json", stdin=b"newer")["in_progress"] == {"canary": "joined"}
-    assert "the canary of payments/db continues; pods outside the canary get version 5" in notes("rotate", "--now")
-    assert "is cancelled, and version 6 is discarded" in notes("put", stdin=b"for all")
+    assert "the canary of payments/db continues; pods outside the canary get version 3" in notes("rotate", "--now")
+    assert "is cancelled, and version 4 is discarded" in notes("put", stdin=b"for all")
 
 
 def test_commands_during_a_rotation_say_what_became_of_it(notes):
@@ -107,17 +105,15 @@ def test_write_for_a_later_time_warns_if_pods_lose_their_version(notes, safe, se
 
 
 @pytest.mark.parametrize("command", ["apply", "patch"])
-def test_later_time_warns_although_the_change_joins_a_canary(notes, safe, command):
+def test_later_time_warns_although_a_canary_runs(notes, safe, command):
     def apply(date):
         declared = {"fields": {"value": "tried"}, "canary": True, "not-before": date}
         return safe("apply", "-f", "-", stdin=json.dumps({"secrets": {NAME: declared}}).encode()).error
 
     assert " lose it until " not in apply("2099-01-01" if command == "apply" else "never")
-    said = (
-        apply("2099-02-01") if command == "apply" else notes("patch", "--field", "x", "--not-before", "1h", stdin=b"x")
-    )
-    assert "has joined the canary" in said and " lose it until " in said
-    assert "also those outside the canary" in said and "its values are on trial" in said
+    said = apply("2099-02-01") if command == "apply" else notes("patch", "--not-before", "1h")
+    assert " lose it until " in said
+    assert "also those outside the canary" in said
 
 
 def test_advice_for_an_applier_without_overlap_keeps_the_written_password(notes, safe, server):

@@ -7,8 +7,10 @@ import pytest
 from click.testing import CliRunner
 
 from raftsafe.cli.commands import rollout
+from raftsafe.model.canaries import Evidence, Gap
 from raftsafe.sidecar.wire.messages import Report
 
+from . import leader
 from .node_view import NAME, kubernetes
 
 __all__ = ["kubernetes"]  # fixtures
@@ -18,13 +20,21 @@ pytestmark = pytest.mark.extended
 WEB = "StatefulSet payments/web"
 
 
+GOOD = {"payments/StatefulSet/good": Evidence.PROBE}
+
+
 @pytest.fixture
-def passed(safe, server, kubernetes):
-    """A cluster in which version 2 has passed its canary in one well-configured workload."""
-    assert safe("put", NAME, stdin=b"two").code == 0
-    vars(server.node.services)["passed_version"] = lambda record: 2
+def trying(safe, kubernetes):
+    """A cluster in which one well-configured workload has version 2, whose canary is about to end."""
+    assert safe("put", NAME, "--canary", stdin=b"two").code == 0
     kubernetes.add("good", "restart", version=2)
     return kubernetes
+
+
+@pytest.fixture
+def passed(trying):
+    trying.leader.settle(leader.passed(GOOD))
+    return trying
 
 
 def test_pass_claims_only_health_and_the_advice_asks_for_a_request(safe, passed):
@@ -42,30 +52,47 @@ def add_port_probe(cluster):
     cluster.lists["pods"][-1]["spec"]["containers"][0]["readinessProbe"] = {"tcpSocket": {}}
 
 
+NO_PROBE = f"{WEB} (it has no readiness probe that does more than open a port"
 UNPROVED = {
-    "port probe": (add_port_probe, f"{WEB} (its probe only opens a port)"),
-    "no probe": (lambda cluster: cluster.add(notify="restart", probe=False, version=2), f"{WEB} (it has no readiness"),
-    "signal": (lambda cluster: cluster.add(notify="signal", version=2), f"{WEB} (a reload that fails"),
-    "reload": (lambda cluster: cluster.add(notify="http", version=2), f"{WEB} (nothing checks it"),
-    "CronJob": (lambda cluster: cluster.add_workload("cronjobs", "report"), "CronJob payments/report (a canary starts"),
-    "no pod": (lambda cluster: cluster.add_workload("statefulsets", "web", replicas=0), f"{WEB} (it has no running"),
-    "file": (lambda cluster: cluster.add(version=2), f"{WEB} (it only receives the file)"),
-    "init": (lambda cluster: cluster.add(mode="init"), f"{WEB} (it has no sidecar)"),
+    "port probe": (add_port_probe, Evidence.START, NO_PROBE),
+    "no probe": (lambda cluster: cluster.add(notify="restart", probe=False, version=2), Evidence.START, NO_PROBE),
+    "signal": (
+        lambda cluster: cluster.add(notify="signal", version=2),
+        Evidence.NOTIFICATION,
+        f"{WEB} (nothing checks",
+    ),
+    "reload": (lambda cluster: cluster.add(notify="http", version=2), Evidence.NOTIFICATION, f"{WEB} (nothing checks"),
+    "CronJob": (lambda cluster: cluster.add_workload("cronjobs", "report"), None, "CronJob payments/report (a canary"),
+    "no pod": (lambda cluster: cluster.add_workload("statefulsets", "web", replicas=0), None, f"{WEB} (it has no run"),
 }
 
 
 @pytest.mark.parametrize("case", UNPROVED)
-def test_what_a_put_warns_of_makes_the_pass_partial_and_stands_above_the_advice(safe, passed, case):
-    add, named = UNPROVED[case]
-    add(passed)
+def test_what_is_not_proved_makes_the_pass_partial_and_stands_above_the_advice(safe, trying, case):
+    add, evidence, named = UNPROVED[case]
+    add(trying)
+    trying.leader.settle(leader.passed(GOOD | ({leader.WEB: evidence} if evidence else {})))
     done = safe("rollout", "status", NAME, "--wait")
     *above, outcome = done.text.splitlines()
     (line,) = (line for line in above if line.startswith("not proved: "))
     assert (done.code, outcome.partition(":")[0]) == (0, "passed in part") and named in line
     assert json.loads(safe("rollout", "status", NAME, "--json").text)["unproved"] == [line]
     *above, verdict = safe("history", NAME, "--pods").text.splitlines()
-    assert "you can revoke" not in verdict if case == "file" else line in above and "what is not proved" in verdict
-    assert named.partition(" (")[0] in safe("put", NAME, "--canary", stdin=b"three").error
+    assert line in above and "what is not proved" in verdict
+
+
+@pytest.mark.parametrize(("pod", "gap"), [({"version": 2}, Gap.FILE_ONLY), ({"mode": "init"}, Gap.NO_SIDECAR)])
+def test_a_gap_of_the_verdict_makes_the_pass_partial_and_is_named_once(safe, trying, pod, gap):
+    trying.add(**pod)
+    trying.leader.settle(leader.passed(GOOD, gaps=((leader.WEB, gap),)))
+    *above, outcome = safe("rollout", "status", NAME, "--wait").text.splitlines()
+    (line,) = (line for line in above if WEB in line)
+    assert outcome.startswith("passed in part: ")
+    *above, verdict = safe("history", NAME, "--pods").text.splitlines()
+    if gap is Gap.FILE_ONLY:
+        assert "you can revoke" not in verdict
+    else:
+        assert [each for each in above if WEB in each] == [line]
 
 
 def test_pod_that_has_since_started_with_the_value_is_no_exception(safe, passed):
@@ -77,46 +104,6 @@ def test_version_without_a_canary_has_no_exceptions_in_its_status(safe, passed):
     assert safe("put", NAME, stdin=b"three").code == 0
     add_port_probe(passed)
     assert "not proved" not in safe("rollout", "status", NAME).text
-
-
-@pytest.mark.parametrize(
-    ("kind", "spec", "is_named"),
-    [
-        ("Deployment", {}, True),
-        ("Deployment", {"minReadySeconds": 90}, False),
-        ("Deployment", {"strategy": {"type": "Recreate"}}, False),
-        ("StatefulSet", {}, False),
-        ("StatefulSet", {"replicas": 2}, True),
-    ],
-)
-def test_put_names_min_ready_seconds_where_it_would_keep_an_old_pod(safe, kubernetes, kind, spec, is_named):
-    kubernetes.spec, kubernetes.permits_evictions = {"replicas": 1, **spec}, False
-    kubernetes.add(notify="restart")
-    if kind == "Deployment":
-        metadata = kubernetes.lists["pods"][0]["metadata"]
-        metadata["labels"] = {"pod-template-hash": "5d8f"}
-        metadata["ownerReferences"][0].update(kind="ReplicaSet", name="web-5d8f")
-    warning = safe("put", NAME, "--canary", stdin=b"two").error.splitlines()[0]
-    assert f"{kind} payments/web cannot try the value in one pod first" in warning
-    assert ("`minReadySeconds: 90`" in warning) == is_named
-
-
-@pytest.mark.parametrize(
-    ("pods", "is_down"),
-    [
-        ([{"notify": "restart", "ready": False}] * 2, True),
-        ([{"verify": True, "unwell": "503"}, {"notify": "restart", "ready": False}], False),
-        ([{"verify": True, "unwell": "503", "ready": False}], True),
-        ([{"notify": "restart", "ready": False}, {"kind": "Job", "mode": "init"}], True),
-        ([{"notify": "restart", "ready": False}, {"notify": "restart"}], False),
-        ([], False),
-    ],
-)
-def test_put_says_that_a_canary_protects_nothing_if_no_pod_works(safe, kubernetes, pods, is_down):
-    for pod in pods:
-        kubernetes.add(**pod)
-    said = safe("put", NAME, "--canary", stdin=b"two").error
-    assert ("a canary protects nothing" in said, f"safe rollout promote {NAME}" in said) == (is_down, is_down)
 
 
 def add_outdated(cluster, name="web", **pod):

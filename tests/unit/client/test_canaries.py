@@ -68,7 +68,7 @@ def test_a_command_in_a_remedy_has_no_shell_syntax_from_a_name():
     "canary",
     [
         planned(RIVAL),
-        planned(RIVAL | {"obstacle": "unready_pod", "blocking_pod": "till-0"}, is_blocked=True),
+        planned(RIVAL | {"obstacle": "unready_pod", "blocking_pod": "rival/till-0"}, is_blocked=True),
         planned(WEB, behind="rival/till"),
     ],
 )

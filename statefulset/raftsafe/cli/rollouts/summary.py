@@ -98,7 +98,8 @@ def _describe_stage(canary: Canary, pods: list[Standing]) -> str:
         stage = "in a paused canary"
     elif canary.is_released:
         stage = "released by its canary"
-    using = sum(1 for pod in pods if _uses(pod, canary.version) and not pod.outside_canary)
+    pods = [pod for pod in pods if not pod.outside_canary]
+    using = sum(1 for pod in pods if _uses(pod, canary.version))
     verb = "has" if using == 1 or len(pods) == 1 else "have"
     return f"{stage}: {using} of {output.counted(len(pods), 'pod')} {verb} it"
 

@@ -21,6 +21,7 @@ REMEDIES: Final[dict[str, str]] = {
     Gap.RESTARTS_OFF: "run `safe install --restart-workloads`",
     Gap.PAUSED: "give it a rolling update without a partition",
     Gap.CUT_OFF: "`safe doctor` shows why",
+    Gap.CANNOT_START: "`safe doctor` names what it lacks",
     Gap.TOO_MANY: "split the secret",
 }
 _FIRST_STEPS: Final[dict[str, str]] = {

@@ -108,15 +108,6 @@ def test_a_pod_that_shows_nothing_about_the_check_is_not_named(safe, kubernetes,
     assert BROKEN not in safe("put", NAME, "--canary", stdin=b"two").error
 
 
-def test_a_write_that_joins_a_canary_does_not_advise_to_promote(safe, kubernetes, tmp_path):
-    add_web(kubernetes, unwell="")
-    (tmp_path / "value").write_text("three")
-    assert safe("put", NAME, "--canary", stdin=b"two").code == 0
-    said = safe("patch", NAME, "--from-file", f"other={tmp_path / 'value'}").error
-    assert "has joined the canary" in said
-    assert "promote" not in said
-
-
 def test_the_status_names_it_once(safe, kubernetes):
     add_web(kubernetes, holds=True)
     assert safe("put", NAME, "--canary", stdin=b"two").code == 0
@@ -144,6 +135,6 @@ def test_a_safesecret_does_not_name_the_pods_of_other_namespaces(kubernetes, saf
     assert not any(word in message for word in ("rival", "till", "/pay:"))
 
 
-def test_a_safesecret_advises_to_promote_if_no_pod_is_ready(kubernetes, safesecret):
+def test_a_safesecret_does_not_advise_to_promote_if_no_pod_is_ready(kubernetes, safesecret):
     add_web(kubernetes, ready=False)
-    assert f"safe rollout promote {NAME}" in safesecret()["message"]
+    assert "promote" not in safesecret()["message"]

@@ -1,128 +1,206 @@
-"""What `safe put --canary` and `safe apply` say about the pods that are to try a value."""
+"""What a write prints of the plan of its canary, and what it warns of beside that."""
 
+import json
+import time
 from types import SimpleNamespace
 
 import pytest
-from raftsafe.cli.advice.canary_advice import ClusterView, PodDetails, advise
 
-from raftsafe.cli.advice.canary_notes import view_cluster
-from raftsafe.client.merge import Rollout
-from raftsafe.install import manifests
+from raftsafe.cli.advice.canary_notes import PLAN_SECONDS, find_held_traffic
+from raftsafe.client.together import BackgroundCall
 from raftsafe.kube import budget
-from raftsafe.model.api.answers import Standing
 from raftsafe.model.api.answers_consumers import Consumer, Consumers
+from raftsafe.model.canaries import Evidence, Gap, Waiver, Way
+from raftsafe.node.store.verdict import Untried
 
-from ....fakes.answers import made
-from ....fakes.installation import installation
+from ....waiting import until
+from ..leader import entry, held, reloading
+from ..node_view import NAME, kubernetes
+from ..rollouts import polls
 
-RESTART = {"raftsafe.io/notify": "restart"}
-PROBED = {"name": "app", "readinessProbe": {"httpGet": {"port": 80}}}
+__all__ = ["kubernetes"]  # fixtures
+
+pytestmark = pytest.mark.slow
+
+FOLLOW = f"follow it: safe rollout status {NAME} --wait"
+HELD = "one new pod of StatefulSet payments/web must pass verify with it before any other pod gets it"
+WORKER = "payments/StatefulSet/worker"
+FILE = json.dumps({"secrets": {NAME: {"value": "three", "canary": True}}}).encode()
 
 
-def standing(**fields):
-    defaults = {"pod": "web-0", "namespace": "shop", "connected": True, "counts": True, "pinned": True}
-    return made(Standing, **defaults | {"tries_at_startup": True} | fields)
+def put(safe, *options):
+    done = safe("put", NAME, "--canary", *options, stdin=b"two")
+    assert done.code == 0, done.error
+    return done.error.splitlines()
 
 
-def cluster(kind="Deployment", annotations=RESTART, container=PROBED, without_permission=(), **spec):
-    pod = {"metadata": {"name": "web-0", "annotations": annotations}, "spec": {"containers": [container]}}
-    details = PodDetails(pod, (kind, "web"), {"spec": spec})
-    return ClusterView({"shop/web-0": details}, frozenset(without_permission))
+def warnings(safe):
+    return [line for line in put(safe) if line.startswith("warning: ")]
+
+
+def put_while(safe, kubernetes, act):
+    """Return the lines of a put, during which the leader acts a moment after the write."""
+    kubernetes.leader.wait_for_test()
+    command = BackgroundCall(lambda: put(safe))
+    until(lambda: kubernetes.node.store.get(NAME).trying, "the canary is stored")
+    time.sleep(0.3)
+    act()
+    return command.result()
+
+
+def test_put_waits_for_the_plan_and_prints_only_that_and_the_next_command(safe, kubernetes):
+    kubernetes.add(notify="restart", verify=True)
+    assert put_while(safe, kubernetes, lambda: kubernetes.leader.advance(held())) == [HELD, FOLLOW]
+
+
+def test_put_says_that_its_canary_has_ended_without_a_reader(safe, kubernetes):
+    said = put_while(safe, kubernetes, lambda: kubernetes.leader.settle(Untried(Waiver.NO_READER)))
+    assert said[0].startswith("version 2 goes to all pods untested, because no running pod")
+
+
+def test_put_promises_nothing_if_no_plan_comes(safe, kubernetes):
+    kubernetes.add(notify="restart", verify=True, holds=True)
+    kubernetes.leader.wait_for_test()
+    began = time.monotonic()
+    assert put(safe) == ["the store has not chosen the pods that try it first yet", FOLLOW]
+    assert time.monotonic() - began >= PLAN_SECONDS
+
+
+def test_put_names_the_obstacle_its_remedy_and_the_way_out(safe, kubernetes):
+    kubernetes.leader.will_plan(held(obstacle=Gap.RESTARTS_OFF), is_blocked=True)
+    state, obstacle, way_out, last = put(safe)
+    assert "blocked" in state
+    assert obstacle.startswith("warning: StatefulSet payments/web must try the value, but cannot: ")
+    assert "--restart-workloads" in obstacle
+    assert f"safe rollout promote {NAME}" in way_out
+    assert last == FOLLOW
+
+
+def test_put_with_a_pause_names_the_command_that_ends_it(safe, kubernetes):
+    kubernetes.leader.will_plan(entry())
+    plan, last = put(safe, "--pause")
+    assert plan.endswith("the canary is paused")
+    assert last == f"next: safe rollout resume {NAME} --check COMMAND --if-version 2"
 
 
 @pytest.mark.parametrize(
-    ("fields", "view", "remedy"),
+    ("workload", "start", "remedy"),
     [
-        ({"tries_at_startup": False}, cluster(annotations={}), "add `raftsafe.io/notify: restart`"),
-        (
-            {"tries_at_startup": False},
-            ClusterView(),
-            "Pod shop/web-0 will not try the value: it reads the secret only at startup; add",
-        ),
-        ({"tries_at_startup": False}, cluster(), "it needs a sidecar of 0.4.0"),
-        ({}, cluster(without_permission=["shop"]), "--restart-workloads"),
-        ({}, cluster("Job"), "starts no Job"),
-        ({}, cluster("StatefulSet", updateStrategy={"type": "OnDelete"}), "OnDelete"),
-        ({}, cluster(paused=True), "kubectl rollout resume"),
+        (entry(way=Way.RELOAD, evidence=Evidence.NONE), "will not try", "add `raftsafe.io/notify: restart` or"),
+        (entry(way=Way.NONE, obstacle=Gap.NO_RESTART), "will not try", "add `raftsafe.io/notify: restart` to"),
+        (entry(way=Way.NONE, obstacle=Gap.NO_SIDECAR), "will not try", "remove `raftsafe.io/mode: init`"),
+        (entry(way=Way.NONE, obstacle=Gap.JOB), "will not try", "keep the old value valid"),
+        (entry(way=Way.NONE, obstacle=Gap.NO_WORKLOAD), "will not try", "use a Deployment"),
+        (entry(way=Way.RELOAD, evidence=Evidence.NOTIFICATION), "may not notice", 'add `raftsafe.io/verify: ":PORT'),
+        (entry(evidence=Evidence.START), "may not notice", "`readinessProbe`"),
     ],
 )
-def test_value_that_no_pod_can_try_is_reported_with_the_remedy(fields, view, remedy):
-    advice = advise(Rollout("shop/db", 2, [standing(**fields)], []), view)
-    assert advice.wave_pods == 0 and not advice.restarts
-    assert "no pod can try shop/db" in advice.warnings[0] and remedy in advice.warnings[1]
+def test_gap_is_named_although_another_workload_tries_the_value(safe, kubernetes, workload, start, remedy):
+    kubernetes.leader.will_plan(entry(WORKER), workload)
+    (warning,) = warnings(safe)
+    assert warning.startswith(f"warning: StatefulSet payments/web {start}")
+    assert remedy in warning
 
 
 @pytest.mark.parametrize(
-    ("view", "risk"),
-    [
-        (cluster(strategy={"type": "Recreate"}), "Recreate"),
-        (cluster(replicas=4, strategy={"rollingUpdate": {"maxUnavailable": "100%"}}), "maxUnavailable"),
-        (cluster("StatefulSet"), "its only pod"),
-        (cluster(container={"name": "app"}), "no readiness probe"),
-    ],
+    ("web_reads", "worker_reads", "warns"),
+    [("db:*", "db:queue", False), ("db:key", "db:key", False), ("db:key", "db:queue", True), ("db:key", "db:*", True)],
 )
-def test_workload_that_cannot_limit_the_damage_gets_a_warning(view, risk):
-    [warning] = advise(Rollout("shop/db", 2, [standing()], []), view).warnings
-    assert risk in warning
-
-
-def test_silent_node_may_serve_a_pod_that_tries_the_value():
-    rollout = Rollout("shop/db", 2, [standing(tries_at_startup=False)], ["safe-1"])
-    assert "may stay untried" in advise(rollout, ClusterView()).warnings[0]
-
-
-def test_restarting_pod_that_gets_the_file_but_names_other_secrets_is_told_what_to_add():
-    pod = standing(outside_canary=True, version=1)
-    listed = Consumer(namespace=pod.namespace, pod=pod.pod, kind="Deployment", workload="web", notify_kind="restart")
-    untried, why = advise(Rollout("shop/db", 2, [pod], []), ClusterView(), Consumers(consumers=(listed,))).warnings
-    assert "no pod can try" in untried and "shop/web will not try the value" in why and "`raftsafe.io/secrets`" in why
-
-
-def test_applier_does_not_count_as_a_pod_that_tries_the_value():
-    applier = standing(pinned=False, outside_canary=True)
-    assert "no running pod uses" in advise(Rollout("shop/db", 2, [applier], []), ClusterView()).warnings[0]
-
-
-@pytest.fixture
-def stored(safe, server):
-    assert safe("put", "payments/db", "--for", "payments/api", stdin=b"one").code == 0
-
-
-@pytest.mark.slow
-def test_put_and_apply_warn_without_a_kubeconfig(safe, server, stored):
-    server.node.sidecars.add("api-0", {"payments/db": 1}, pinned=frozenset({"payments/db"}))
-    declared = b"secrets: {payments/db: {fields: {value: three}, canary: true}}"
-    for done in (safe("put", "payments/db", "--canary", stdin=b"two"), safe("apply", "-f", "-", stdin=declared)):
-        assert done.code == 0 and "no pod can try payments/db" in done.error, done.error
-        assert "notify: restart" in done.error and "one pod gets it first" not in done.error
-
-
-@pytest.mark.slow
-def test_put_reads_the_strategy_and_the_permission_from_the_cluster(tmp_path, tls, server, make_safe, stored):
-    server.node.sidecars.add("api-0", {"payments/db": 1}, pinned=frozenset({"*"}), tries_at_startup=True)
-    ports = {"safe-0": int(server.url.rpartition(":")[2])}
-    with installation(tmp_path, ports, tls.ca.cert_pem.bytes().decode()) as api:
-        api.tokens["good-token"] = "ops/admin"
-        owner = {"kind": "StatefulSet", "name": "api", "controller": True}
-        metadata = {"name": "api-0", "namespace": "payments", "annotations": RESTART, "ownerReferences": [owner]}
-        api.cluster.put(
-            "", "pods", {"metadata": metadata, "spec": {"serviceAccountName": "api", "containers": [PROBED]}}
+def test_a_check_protects_a_worker_only_in_the_fields_that_both_read(safe, kubernetes, web_reads, worker_reads, warns):
+    for name, variables in ("web", web_reads), ("worker", worker_reads):
+        kubernetes.add(name, "restart")
+        kubernetes.lists["pods"][-1]["spec"]["initContainers"][0]["env"].append(
+            {"name": "SAFE_ENV", "value": variables}
         )
-        api.cluster.put("apps", "statefulsets", {"metadata": {"name": "api", "namespace": "payments"}, "spec": {}})
-        safe = make_safe()
-        kubeconfig = api.kubeconfig("k", {"token": "good-token"})
-        safe.env = {"PATH": safe.env["PATH"], "KUBECONFIG": str(kubeconfig), **safe.alone}
-        done = safe("put", "payments/db", "--canary", stdin=b"two")
-        assert done.code == 0 and "will not try the value: safe-control lacks the permission" in done.error, done.error
-        api.cluster.rights += manifests.load(manifests.RESTARTS)
-        done = safe("put", "payments/db", "--canary", stdin=b"three")
-        assert "one workload is restarted" in done.error and "stops its only pod" in done.error, done.error
+    kubernetes.leader.will_plan(held(), entry(WORKER, evidence=Evidence.START, turn=4))
+    assert any("payments/worker may not notice a wrong value" in line for line in warnings(safe)) == warns
 
 
-def test_pods_beyond_the_budget_of_their_namespace_are_reported(monkeypatch):
+@pytest.mark.parametrize(("turn", "replicas", "warns"), [(0, 1, True), (0, 2, False), (4, 1, False)])
+def test_a_workload_that_goes_first_and_stops_all_its_pods_is_named(safe, kubernetes, turn, replicas, warns):
+    kubernetes.spec["replicas"] = replicas
+    kubernetes.add(notify="restart")
+    kubernetes.leader.will_plan(held(WORKER), entry(turn=turn))
+    assert ["payments/web is down until the undo" in line for line in warnings(safe)] == [True] * warns
+
+
+def test_every_write_with_a_canary_warns(safe, kubernetes):
+    kubernetes.leader.will_plan(entry(way=Way.NONE, obstacle=Gap.NO_RESTART))
+    writes = [
+        (("put", NAME, "--canary", "--json"), b"two"),
+        (("patch", NAME, "--canary"), b"2"),
+        (("apply", "-f", "-"), FILE),
+        (("put", NAME, "--canary", "--generate", "key=bytes:32", "--rotate-every", "30d"), b""),
+        (("rotate", NAME), b""),
+    ]
+    for words, stdin in writes:
+        done = safe(*words, stdin=stdin)
+        assert done.code == 0, done.error
+        assert "payments/web will not try the value" in done.error, words
+        assert safe("rollout", "promote", NAME).code == 0
+
+
+def test_a_dry_run_does_not_take_the_plan_of_a_running_canary_for_its_own(safe, kubernetes):
+    kubernetes.add_workload("cronjobs", "report")
+    kubernetes.leader.will_plan(held())
+    put(safe)
+    previewed = safe("apply", "-f", "-", "--dry-run", stdin=FILE).error
+    assert "payments/web" not in previewed
+    assert "CronJob payments/report will not try" in previewed
+    assert f"{NAME}: {HELD}" in safe("apply", "-f", "-", stdin=FILE).error
+
+
+def test_cron_jobs_and_service_accounts_without_pods_are_named(safe, kubernetes):
+    for name, secrets in (("report", "db"), ("nightly", "key, db"), ("unrelated", "key")):
+        kubernetes.add_workload("cronjobs", name, secrets)
+    assert safe("grant", NAME, "payments/migrate").code == 0
+    jobs, idle = warnings(safe)
+    assert jobs.startswith("warning: CronJob payments/nightly, CronJob payments/report will not try")
+    assert idle.startswith("warning: ServiceAccount payments/migrate will not try")
+
+
+def test_workloads_that_are_scaled_to_zero_are_named_under_a_wildcard_grant(safe, kubernetes):
+    kubernetes.add(verify=True)
+    kubernetes.leader.will_plan(reloading())
+    kubernetes.add_workload("statefulsets", "web", replicas=1)
+    kubernetes.add_workload("statefulsets", "queue", replicas=0)
+    kubernetes.add_workload("deployments", "worker", replicas=0)
+    kubernetes.add_workload("deployments", "other-secret", secrets="key", replicas=0)
+    kubernetes.add_workload("deployments", "not-granted", account="other", replicas=0)
+    kubernetes.add_workload("daemonsets", "gpu", status={"desiredNumberScheduled": 0})
+    assert warnings(safe) == [
+        "warning: DaemonSet payments/gpu, Deployment payments/worker, StatefulSet payments/queue will not try the "
+        "value: it has no running pod; keep the old value valid until it has run with the new one"
+    ]
+
+
+def test_one_unhealthy_pod_of_a_healthy_workload_is_no_gap(safe, kubernetes):
+    kubernetes.add(verify=True, unwell="503")
+    kubernetes.add(verify=True)
+    assert warnings(safe) == []
+
+
+def test_put_says_when_the_canary_starts(safe, kubernetes):
+    kubernetes.add(verify=True)
+    assert "the canary does not start before 2099-01-01T00:00:00Z" in put(safe, "--not-before", "2099-01-01")
+    for command in (("get", NAME), ("rollout", "status", NAME), ("doctor",)):
+        result = safe(*command)
+        assert "does not start before 2099-01-01T00:00:00Z" in " ".join((result.text + result.error).split()), command
+
+
+def test_put_prints_the_plan_although_the_workloads_cannot_be_listed(safe, kubernetes):
+    kubernetes.leader.will_plan(held())
+    kubernetes.status = 503
+    plan, unlisted, _ = put(safe)
+    assert plan == HELD
+    assert "workloads without pods could not be listed" in unlisted
+
+
+def test_services_beyond_the_budget_of_their_namespace_are_reported(monkeypatch):
     monkeypatch.setattr(budget, "NAMESPACE_BYTES", 1 << 20)
-    pods = ({"metadata": {"name": f"web-{number}"}, "spec": {"hostname": "x" * 400_000}} for number in range(1, 9))
-    rollout = Rollout("shop/db", 2, [standing(tries_at_startup=False)], [])
-    view = view_cluster(SimpleNamespace(items=lambda *_, **__: pods), "raftsafe", rollout)
-    assert len(view.pods) == 2
-    assert "not all known: the objects in the namespace shop" in advise(rollout, view).warnings[-1]
+    services = ({"metadata": {"name": f"web-{number}"}, "spec": {"type": "x" * 400_000}} for number in range(8))
+    session = SimpleNamespace(items=lambda path: services, get=lambda path: {"metadata": {}, "spec": {}})
+    rollout = polls.running([], polls.first("wanted", way="hold"))
+    consumers = Consumers(consumers=(Consumer(namespace="shop", pod="web-0", kind="Deployment", workload="web"),))
+    (remark,) = find_held_traffic(session, rollout, consumers)
+    assert "not all Services are known: the objects in the namespace shop" in remark.problem

@@ -2,7 +2,10 @@
 
 import pytest
 
+from raftsafe.model.api.answers_consumers import Consumer, Consumers
+
 from ..in_cluster import api, safe
+from ..leader import Leader, entry, held
 
 __all__ = ["api", "safe"]  # fixtures
 
@@ -12,6 +15,10 @@ NAME = "shop/db"
 DESPITE = "despite its hold"
 LOCAL = {"internalTrafficPolicy": "Local"}
 SURGE = {"updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}}
+
+
+async def find_consumers(record):
+    return Consumers(consumers=(Consumer(namespace="shop", pod="web-0", kind="DaemonSet", workload="web"),))
 
 
 def gate(name):
@@ -24,8 +31,8 @@ def warnings(safe, api, server):
 
     def put(pod=None, service=None, annotations=None, workload=None, holds=True):
         assert safe("put", NAME, "--for", "shop/api", stdin=b"one").code == 0
-        receipt = {"pinned": frozenset({NAME}), "tries_at_startup": True, "holds": holds}
-        server.node.sidecars.add("web-0", {NAME: 1}, namespace="shop", **receipt)
+        Leader(server.node, NAME).will_plan((held if holds else entry)("shop/DaemonSet/web"))
+        vars(server.node.services)["find_consumers"] = find_consumers
         names = {"name": "web", "namespace": "shop"}
         owner = {"kind": "DaemonSet", "name": "web", "controller": True}
         metadata = names | {"name": "web-0", "labels": {"app": "web"}, "ownerReferences": [owner]}

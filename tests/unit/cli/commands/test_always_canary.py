@@ -5,6 +5,7 @@ import json
 import pytest
 import yaml
 
+from ..leader import reloading
 from ..node_view import NAME, kubernetes
 
 __all__ = ["kubernetes"]  # fixtures
@@ -79,11 +80,11 @@ def test_put_cannot_turn_it_off(safe, kubernetes):
 @each_write
 def test_write_says_that_it_got_a_canary(safe, kubernetes, words, stdin):
     kubernetes.add(notify="http", verify=True, holds=True)
-    kubernetes.add(notify="http", verify=True, holds=True)
+    kubernetes.leader.will_plan(reloading())
     safe("patch", NAME, "--always-canary")
     said = safe(*words, stdin=stdin).error
     assert "is tried in a canary" in said
-    assert "one pod gets it first" in said
+    assert "one running pod of StatefulSet payments/web tries it" in said
     assert REMEDY not in said
 
 

@@ -4,28 +4,34 @@ import json
 
 import pytest
 
+from raftsafe.model.canaries import Step, Waiver
+from raftsafe.node.store.verdict import Untried
 from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 from raftsafe.sidecar.wire.messages import Report
+
+from ..leader import Leader, entry, reloading
 
 pytestmark = pytest.mark.slow
 
 
-@pytest.fixture
-def tried(safe, server):
-    """Version 2 of payments/db is tried by api-0; api-1 keeps version 1."""
-    from raftsafe.node.store import commands
-    from raftsafe.node.store.command_bytes import encode
+API = "payments/Deployment/api"
+PLAN = "one running pod of Deployment payments/api tries it"
+ON_TRIAL = "version 2 is in a canary; one pod of Deployment payments/api tries it, and the others have version 1"
 
+
+@pytest.fixture
+def leader(server):
+    planning = Leader(server.node)
+    planning.will_plan(reloading(API))
+    return planning
+
+
+@pytest.fixture
+def tried(safe, server, leader):
+    """Version 2 of payments/db is tried by api-0; api-1 keeps version 1."""
     assert safe("put", "payments/db", "--for", "payments/api", stdin=b"one").code == 0
-    result = safe("put", "payments/db", "--canary", stdin=b"two")
-    assert result.code == 0 and "no running pod uses payments/db" in result.error
-    store = server.node.store
-    admitted = commands.Admit(
-        rid=b"a" * 16, t=1, actor="node safe-0", name="payments/db", index=store.get("payments/db").index, wave=1,
-        pod="payments/api-0",
-    )  # fmt: skip
-    server.node.raft.index += 1
-    store.apply(server.node.raft.index, encode(admitted, store.level))
+    assert safe("put", "payments/db", "--canary", stdin=b"two").code == 0
+    leader.advance(reloading(API, step=Step.CHECKING, pod="payments/api-0"))
     server.node.sidecars.add("api-1", {"payments/db": 1})
     return server
 
@@ -41,32 +47,11 @@ def test_json_counts_pods_outside_the_canary_as_current_but_is_not_complete(safe
     assert [pod["pod"] for pod in status["pods"] if pod["version"] == status["version"]] == ["api-0"]
 
 
-def test_put_that_takes_over_the_second_wave_does_not_promise_one_pod(safe, tried):
-    from raftsafe.node.store import commands
-    from raftsafe.node.store.canary import POD_NUMBERS
-    from raftsafe.node.store.command_bytes import encode
-
-    store, sidecars = tried.node.store, tried.node.sidecars
-    sidecars.all.clear()
-    for pod in ("api-0", "api-1"):
-        sidecars.add(pod, {"payments/db": 2}, verifies=True)
-    origin = {"rid": b"b" * 16, "t": 1, "actor": "node safe-0", "name": "payments/db"}
-    second = commands.Admit(**origin, index=store.get("payments/db").index, wave=2, bound=POD_NUMBERS)
-    tried.node.raft.index += 1
-    store.apply(tried.node.raft.index, encode(second, store.level))
-    said = safe("put", "payments/db", "--canary", stdin=b"three").error
-    assert "2 pods get it at once, because the canary is in wave 2" in said and "one pod gets it" not in said, said
-
-
 def test_rollout_status_shows_canary_pods_and_their_health(safe, tried):
     says(tried)
     result = safe("rollout", "status", "payments/db")
-    first, _, row = result.text.splitlines()
-    assert (
-        result.code == 3
-        and first
-        == "payments/db version 2, wave 1 of 2: 1 of 2 pods are in the canary, healthy: 1; watching for failed probes and crashes"
-    )
+    first, _, row, _ = result.text.splitlines()
+    assert (result.code, first) == (3, "payments/db version 2, in a canary: 1 of 2 pods has it")
     assert row.startswith("payments/api-0 ") and row.endswith("in the canary and healthy")
     tried.node.sidecars.all.pop()
     says(tried, "the answer was 503")
@@ -77,54 +62,26 @@ def test_rollout_status_shows_canary_pods_and_their_health(safe, tried):
 def test_sidecars_explains_versions_that_differ_during_a_canary(safe, tried):
     assert not safe("sidecars").error
     says(tried)
-    assert (
-        safe("sidecars").error
-        == "payments/db: version 2 is in a canary, wave 1 of at most 3; the others have version 1\n"
-    )
+    assert safe("sidecars").error == f"payments/db: {ON_TRIAL}\n"
     assert not safe("sidecars", "--json").error
     safe("rollout", "undo", "payments/db", "--reason", "the orders stopped")
     assert safe("sidecars").error == "payments/db: the canary of version 2 was undone: the orders stopped\n"
 
 
-def test_pod_that_started_on_trial_is_shown_with_the_version_that_it_uses(safe, tried):
-    from raftsafe.node.store import commands
-    from raftsafe.node.store.command_bytes import encode
-
-    store, name = tried.node.store, "payments/db"
-    admit = commands.Admit(
-        rid=b"b" * 16, t=1, actor="node safe-0", name=name, index=store.get(name).index, wave=1, account="payments/api"
-    )
-    tried.node.raft.index += 1
-    store.apply(tried.node.raft.index, encode(admit, store.level))
+def test_pod_that_started_on_trial_is_shown_with_the_version_that_it_uses(safe, tried, leader):
+    name = "payments/db"
+    leader.advance(entry(API, step=Step.STARTING, pod="payments/api-new"))
     restarts = {"pinned": frozenset("*"), "tries_at_startup": True, "index": 99, "at_ms": 1}
     tried.node.sidecars.add("api-new", {name: 2}, report=Report(told=99, started={}), **restarts)
-    first, _, row = safe("rollout", "status", name).text.splitlines()
-    assert first == "payments/db version 2, restarting the pods of payments/api: 1 of 2 pods started with it"
+    first, _, row, _ = safe("rollout", "status", name).text.splitlines()
+    assert first.endswith("1 of 2 pods has it")
     assert row.startswith("payments/api-new ") and row.endswith("started in the canary")
     newest, older = safe("history", name, "--pods").text.splitlines()[1:3]
     assert newest.endswith("1: payments/api-new") and older.endswith("1: payments/api-1")
     tried.node.sidecars.add("api-old", {name: 1}, report=Report(told=99, started={}), **restarts)
     status = safe("rollout", "status", name)
     assert "only a new pod can try the next" in status.text
-    assert "no time limit while its new pods are Pending" in status.error and "get pods -n payments" in status.error
-
-
-def test_status_names_the_workload_whose_first_pod_tries_the_value(safe, tried):
-    from raftsafe.node.store import commands
-    from raftsafe.node.store.canary import FirstPod
-    from raftsafe.node.store.command_bytes import encode
-
-    store, name = tried.node.store, "payments/db"
-    first = FirstPod("payments/Deployment/api", "payments/api", 1, uid="new")
-    admit = commands.Admit(
-        rid=b"b" * 16, t=1, actor="node safe-0", name=name, index=store.get(name).index, wave=1, first_pods=(first,)
-    )
-    tried.node.raft.index += 1
-    store.apply(tried.node.raft.index, encode(admit, store.level))
-    restarts = {"pinned": frozenset("*"), "tries_at_startup": True, "index": 99, "at_ms": 1}
-    tried.node.sidecars.add("api-new", {name: 2}, report=Report(told=99, started={}), **restarts)
-    summary = "payments/db version 2, trying it in one pod of Deployment payments/api: 1 of 2 pods started with it"
-    assert safe("rollout", "status", name).text.splitlines()[0] == summary
+    assert "first pod: payments/api-new is starting" in status.error
 
 
 def test_undone_canary_is_reported(safe, tried):
@@ -133,7 +90,9 @@ def test_undone_canary_is_reported(safe, tried):
     assert tried.node.value("payments/db") == {"value": b"one"}
     for wait in ((), ("--wait", "--timeout", "60")):
         result = safe("rollout", "status", "payments/db", *wait)
-        assert result.code == 1 and result.text.startswith("the canary of version 2 was undone: the orders stopped")
+        assert result.code == 1 and result.text.splitlines()[0].endswith(
+            "undone by system:serviceaccount:ops:admin: the orders stopped"
+        )
     result = safe("rollout", "undo", "payments/db")
     assert result.code == 1 and "safe rollback" in result.error
 
@@ -158,12 +117,12 @@ def test_apply_reads_a_boolean_as_kubectl_does(safe, tried, word, pause):
 def test_apply_starts_a_canary_that_the_file_requests(safe, tried):
     file = "secrets: {payments/db: {value: three, canary: true}, payments/other: {value: x, canary: false}}"
     assert safe("apply", "-f", "-", stdin=file.encode()).code == 0
-    assert tried.node.store.get("payments/db").trying.version == 3
+    assert tried.node.store.get("payments/db").trying.version == 4, "version 3 has undone the running canary"
     result = safe("apply", "-f", "-", stdin=file.replace("true", "maybe").encode())
     assert result.code == 2 and "neither true nor false" in result.error
 
 
-def test_status_says_when_a_canary_starts_later(safe, server):
+def test_status_says_when_a_canary_starts_later(safe, leader):
     safe("put", "payments/db", "--for", "payments/api", stdin=b"one")
     safe("put", "payments/db", "--canary", stdin=b"two")
     assert "does not start" not in safe("rollout", "status", "payments/db").error
@@ -182,28 +141,26 @@ def test_output_does_not_mention_a_canary_if_there_is_none(safe, server):
 def test_read_commands_mark_a_version_in_its_canary(safe, tried):
     """They showed version 2 like one that all pods have."""
     assert "payments/db  2 canary " in safe("list").text
-    assert (
-        "canary:      version 2 is in a canary, wave 1 of at most 3; the others have version 1"
-        in safe("get", "payments/db").text
-    )
+    assert f"canary:      {ON_TRIAL}" in safe("get", "payments/db").text
     assert [row.split()[-1] for row in safe("history", "payments/db").text.splitlines()] == ["STATE", "canary", "kept"]
     safe("rollout", "undo", "payments/db", "--reason", "the orders stopped")
     assert "payments/db  3 (2 undone) " in safe("list").text
     assert "canary:      the canary of version 2 was undone: the orders stopped" in safe("get", "payments/db").text
-    states = [row.split()[-1] for row in safe("history", "payments/db").text.splitlines()]
-    assert states == ["STATE", "current", "undone", "kept"]
+    states = [row.rpartition("  ")[2] for row in safe("history", "payments/db").text.splitlines()]
+    assert states == ["STATE", "current", "undone (by a user)", "kept"]
 
 
 def test_rollback_does_not_deliver_a_canary_only_version(safe, tried):
     """After an undo it gave the bad value to all pods at once, and in a second canary that of the first."""
     assert safe("put", "payments/db", "--canary", stdin=b"three").code == 0
     result = safe("rollback", "payments/db")
-    assert result.text == "payments/db is at version 4, with the fields of version 1\n"
+    assert result.text == "payments/db is at version 5, with the fields of version 3\n"
+    assert tried.node.value("payments/db") == {"value": b"one"}
     assert (
         safe("put", "payments/db", "--canary", stdin=b"five").code == safe("rollout", "undo", "payments/db").code == 0
     )
     assert safe("rollback", "payments/db").code == 0 and tried.node.value("payments/db") == {"value": b"one"}
-    assert safe("rollback", "payments/db", "--to", "5").code == 0
+    assert safe("rollback", "payments/db", "--to", "6").code == 0
     assert tried.node.value("payments/db") == {"value": b"five"}
 
 
@@ -222,13 +179,13 @@ def test_apply_names_the_secrets_whose_canary_was_skipped(safe, tried):
     error = safe("apply", "-f", "-", stdin=both).error
     assert (
         "no canary: there is no earlier value of payments/new to return to," in error
-        and "payments/db: its only pod gets it" in error
+        and f"payments/db: {PLAN}" in error
     )
 
 
 def test_put_reports_a_canary_after_a_deleted_canary(safe, tried):
     assert safe("delete", "payments/db").code == 0
-    assert "its only pod gets it" in safe("put", "payments/db", "--canary", stdin=b"two").error
+    assert PLAN in safe("put", "payments/db", "--canary", stdin=b"two").error
     assert tried.node.store.get("payments/db").trying.before == 1
 
 
@@ -237,61 +194,49 @@ def test_expired_secret_gets_a_canary_like_any_other(safe, tried):
     safe("patch", "payments/db", "--expires", "2001-01-01T00:00:00Z")
     safe("rollout", "undo", "payments/db")
     result = safe("put", "payments/db", "--canary", stdin=b"three")
-    assert "its only pod gets it" in result.error
+    assert PLAN in result.error
     result = safe("rollout", "status", "payments/db")
-    assert result.code == 3 and "wave 1 of 1" in result.text and "no pod gets it" not in result.error
+    assert result.code == 3 and "in a canary" in result.text and "no pod gets it" not in result.error
 
 
-def test_skipped_canary_is_reported_and_is_not_a_failure(safe, tried):
-    from raftsafe.node.store import commands
-    from raftsafe.node.store.command_bytes import encode
-
-    store, sidecars = tried.node.store, tried.node.sidecars
+def test_skipped_canary_is_reported_and_is_not_a_failure(safe, tried, leader):
+    sidecars = tried.node.sidecars
     sidecars.all.clear()
     sidecars.add("api-0", {"payments/db": 1}, pinned=frozenset("*"), report=Report(told=1, started={}))
     waiting = safe("rollout", "status", "payments/db").text
-    assert "no running pod can take it" in waiting and "cannot join the canary" in waiting
-    origin = {"rid": b"b" * 16, "t": 1, "actor": "node safe-0", "name": "payments/db"}
-    over = commands.Admit(**origin, index=store.get("payments/db").index, wave=4, untried=True)
-    tried.node.raft.index += 1
-    store.apply(tried.node.raft.index, encode(over, store.level))
+    assert "cannot join the canary" in waiting
+    leader.settle(Untried(Waiver.NO_READER))
     sidecars.all.clear()
     result = safe("rollout", "status", "payments/db")
-    assert result.code == 0 and "no pod uses this secret" in result.text and "all pods" not in result.text
+    assert result.code == 0 and "no pod uses this secret" in result.text
     sidecars.add("api-0", {"payments/db": 2})
-    assert "version 2 goes to all pods without a complete test" in safe("rollout", "status", "payments/db").text
-    assert safe("history", "payments/db").text.splitlines()[1].endswith("current, untried")
+    assert "untried: version 2 goes to all pods" in safe("rollout", "status", "payments/db").text
+    assert safe("history", "payments/db").text.splitlines()[1].endswith("current, untried (no reader)")
 
 
-def test_patch_tries_one_field_and_keeps_the_others(safe, server):
+def test_patch_tries_one_field_and_keeps_the_others(safe, server, leader):
     safe("put", "payments/db", "--for", "payments/api", "--from-json", "-", stdin=b'{"user": "app", "password": "old"}')
     server.node.sidecars.add("api-0", {"payments/db": 1})
     result = safe("patch", "payments/db", "--field", "password", "--canary", stdin=b"new")
-    assert result.code == 0 and "its only pod gets it" in result.error
+    assert result.code == 0 and PLAN in result.error
     assert server.node.value("payments/db") == {"user": b"app", "password": b"new"}
-    assert "has joined the canary" in safe("patch", "payments/db", "--remove", "user", "--canary").error
+    assert safe("patch", "payments/db", "--remove", "user", "--canary").code == 1
     assert safe("rollout", "undo", "payments/db").code == 0
     assert server.node.value("payments/db") == {"user": b"app", "password": b"old"}
 
 
-def test_status_does_not_blame_the_grants_while_the_only_pod_is_recreated(safe, server):
-    from raftsafe.node.store import commands
-    from raftsafe.node.store.command_bytes import encode
-
-    store, name = server.node.store, "payments/db"
-    safe("put", name, "--for", "payments/api", stdin=b"one")
-    safe("patch", name, "--canary", stdin=b"two")
-    admit = commands.Admit(
-        rid=b"b" * 16, t=1, actor="node safe-0", name=name, index=store.get(name).index, wave=1, account="payments/api"
-    )
-    server.node.raft.index += 1
-    store.apply(server.node.raft.index, encode(admit, store.level))
-    assert "restarting the pods of payments/api" in safe("rollout", "status", name).text
+def test_status_does_not_blame_the_grants_while_the_only_pod_is_recreated(safe, leader):
+    safe("put", "payments/db", "--for", "payments/api", stdin=b"one")
+    leader.will_plan(entry(API))
+    safe("patch", "payments/db", "--canary", stdin=b"two")
+    status = safe("rollout", "status", "payments/db")
+    assert "no pod uses this secret" not in status.text
+    assert "restarting Deployment payments/api" in status.error
 
 
 @pytest.mark.parametrize("wait", [(), ("--canary",), ("--applier", "payments/api")])
 @pytest.mark.parametrize("removal", [("put", "--field", "password"), ("patch", "--remove", "token")])
-def test_removal_that_waits_is_not_reported_as_done(safe, removal, wait):
+def test_removal_that_waits_is_not_reported_as_done(safe, leader, removal, wait):
     safe("put", "payments/db", "--for", "payments/api", "--from-json", "-", stdin=b'{"token": "a", "password": "b"}')
     result = safe(*removal, "payments/db", *wait, stdin=b"new")
     assert result.code == 0
@@ -300,18 +245,13 @@ def test_removal_that_waits_is_not_reported_as_done(safe, removal, wait):
 
 
 @pytest.fixture
-def startup_canary(safe, server):
+def startup_canary(safe, server, leader):
     """Version 2 of payments/db is in a canary, and its only pod can try a version only by being replaced."""
     safe("put", "payments/db", "--for", "payments/api", stdin=b"one")
     safe("put", "payments/db", "--canary", stdin=b"two")
     startup = {"pinned": frozenset("*"), "tries_at_startup": True, "report": Report(told=1, started={})}
     server.node.sidecars.add("api-0", {"payments/db": 1}, **startup)
     return server
-
-
-def test_status_says_that_a_new_pod_is_needed_before_a_workload_is_chosen(safe, startup_canary):
-    first_line = safe("rollout", "status", "payments/db").text.splitlines()[0]
-    assert first_line == "payments/db version 2, in a canary: only a new pod can try it"
 
 
 def test_row_of_an_undone_first_pod_mentions_its_restart_once(safe, startup_canary):

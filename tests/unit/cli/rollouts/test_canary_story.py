@@ -70,7 +70,7 @@ def blocked(obstacle, **fields):
         (blocked("paused"), "`kubectl -n shop rollout resume deployment/web`"),
         (blocked("paused", workload="shop/StatefulSet/web"), "rolling update without a partition"),
         (blocked("restarts_off"), "`safe install --restart-workloads`"),
-        (blocked("unready_pod", blocking_pod="web-1"), "`kubectl -n shop delete pod web-1`"),
+        (blocked("unready_pod", blocking_pod="shop/web-1"), "`kubectl -n shop delete pod web-1`"),
         (blocked("no_restart", way="none"), "add `raftsafe.io/notify: restart`"),
         (blocked("no_pod"), "`kubectl -n shop get events`"),
         (blocked("of_a_newer_release"), "keep the old value valid"),
@@ -109,7 +109,7 @@ def test_a_canary_behind_another_names_that_and_restarts_nothing(wait, behind, n
 
 def test_pods_that_the_user_may_not_see_are_not_shown_by_their_pseudonyms(wait):
     hidden = {"workload": f"{HIDDEN}/1f2e", "way": "hold"}
-    stuck = first("queued", workload=f"{HIDDEN}/3d4c", obstacle="unready_pod", blocking_pod="web-1")
+    stuck = first("queued", workload=f"{HIDDEN}/3d4c", obstacle="unready_pod", blocking_pod="shop/web-1")
     polls = [
         running(KEPT, first("wanted", **hidden), stuck),
         running(KEPT, first("checking", **hidden) | {"pod": f"{HIDDEN}/5b6a"}, stuck),

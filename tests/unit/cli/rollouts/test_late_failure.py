@@ -19,13 +19,17 @@ from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import in_cluster
 from raftsafe.kube.pod_health import observe
 from raftsafe.model.api.answers import Canary, History, Version
+from raftsafe.model.canaries import Cause, Step
 from raftsafe.node.store import commands
 from raftsafe.node.store.command_bytes import encode
+from raftsafe.node.store.plan import Plan
+from raftsafe.node.store.verdict import Undone
 from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 from raftsafe.sidecar.wire.messages import Report
 
 from ....fakes import machines
 from ....fakes.installation import installation, placed
+from ..leader import entry
 
 SECRET = "payments/db"
 CHANGE = -1000
@@ -214,7 +218,7 @@ def test_doctor_rollout_status_and_the_event_agree(api, server, tls, make_safe, 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("wave", "named"), [(1, "first hung"), (3, "first hung ready")])
+@pytest.mark.parametrize(("wave", "named"), [(1, "first hung"), (2, "first hung ready")])
 def test_pod_that_keeps_the_value_of_an_undone_canary_is_named(api, server, make_safe, wave, named) -> None:
     def apply(kind: Any, at: int, **more: Any) -> None:
         server.node.raft.index += 1
@@ -223,10 +227,10 @@ def test_pod_that_keeps_the_value_of_an_undone_canary_is_named(api, server, make
 
     content = {"fields": (("value", 1),), "generation": 1, "write_id": b"x", "sealed": b"t"}
     apply(commands.Put, -500, canary=True, grants=("payments/api",), **content)
-    apply(commands.Admit, -490, index=server.node.raft.index, wave=1, pod="payments/first")
-    if wave > 1:
-        apply(commands.Admit, -450, index=server.node.raft.index, wave=wave)
-    apply(commands.Undo, -300, why="it was not Ready")
+    first = entry(step=Step.WATCHED, pod="payments/first")
+    plan = Plan(participants=(first,), has_admitted=True, released_ms=ms(-450) if wave > 1 else 0)
+    apply(commands.Advance, -490, index=server.node.raft.index, plan=plan)
+    apply(commands.Undo, -300, why="it was not Ready", verdict=Undone(Cause.NEVER_READY, pod=first.pod))
     for name in ("hung", "replaced", "first", "ready", "reloads", "earlier", "later"):
         created = {"earlier": -600, "later": -200}.get(name, -400)
         pod = healthy(name, created, SAFE_NOTIFY="signal HUP nginx" if name == "reloads" else "none")
