@@ -2,8 +2,8 @@
 
     python -m tests.bench.api_load [--quick] [--json FILE] [--pods N] [--seconds N]
 
-It needs the programs of `tests/process/integrations/install`. Everything runs on loopback. Each canary waits for an application
-that is never notified. All pods have `notify: restart`, and one of them changes every second. Bytes are counted on the
+It needs the programs of `tests/process/integrations/install`. Everything runs on loopback. Each canary waits for a restart
+that nobody carries out. All pods have `notify: restart`, and one of them changes every second. Bytes are counted on the
 wire, from the put on. Exit code 0 whatever the figures are, 1 if they could not be measured.
 """
 
@@ -228,7 +228,7 @@ def _measure(http: httpx.Client, relay: Relay, plane: ControlPlane, plan: Plan, 
     reads = _count_reads(plane) - reads_before
     for name in changes:
         secret = http.get(name).json()
-        if not secret.get("applying") and (not secret.get("canary") or secret["canary"].get("undone")):
+        if not secret.get("applying") and (secret["canary"] or {}).get("state") != "running":
             raise BenchError(f"the change of {name} ended too early: {secret}")
         http.post(f"{name}/purge").raise_for_status()
     return Load(

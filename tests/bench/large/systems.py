@@ -42,6 +42,8 @@ READY_STATUS: Final = {
     "containerStatuses": [{"name": "app", "ready": True, "state": {"running": {"startedAt": "2020-01-01T00:00:00Z"}}}],
 }
 """The status of every pod, which a canary checks."""
+CHECK: Final = {"SAFE_VERIFY": "http GET http://127.0.0.1:8080/ watch=0"}
+"""A canary needs pods that can prove its version. Without a watch, its time is all the store's own."""
 
 
 class System(Protocol):
@@ -106,7 +108,7 @@ class Raftsafe:
     def _create_pod(self, number: int) -> None:
         name, account, issuer = pod_name(number), _account(number), self.store.issuer
         env = programs.sidecar_env(self.store.ports, Path("/ca.crt"), Path("/token"), Path("/secrets"), name)
-        pod = reviews.pod(NAMESPACE, account, name, _machine(number), env)
+        pod = reviews.pod(NAMESPACE, account, name, _machine(number), env | CHECK)
         pod["metadata"]["uid"] = issuer.pod_uid(NAMESPACE, account, name)
         pod["spec"]["containers"] = [{"name": "app"}]
         pod["status"] = READY_STATUS

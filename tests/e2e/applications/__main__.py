@@ -142,7 +142,7 @@ def main() -> int:
         examples = [kind(store, arguments.patience) for kind in kinds]
         violations = run_examples(store, examples, 1 if arguments.quick else arguments.rotations) if examples else []
         if MATRIX in arguments.examples:
-            # A step of the matrix is a whole canary, which can have two stages.
+            # A step of the matrix is a whole canary, with its watch and its rollout.
             violations += matrix.run(store, 2 * arguments.patience, arguments.cases)
         if REACH in arguments.examples:
             violations += reach.run(store, arguments.patience, arguments.cases)

@@ -82,15 +82,13 @@ class Case(abc.ABC):
         return until(condition, what, seconds=self.shared.patience_seconds, pause=pause)
 
     def wait_for_verdict(self) -> Any:
-        """Return the secret once its canary has ended."""
+        """Return the secret once its canary has ended, or is blocked."""
 
         def ended() -> Any:
             secret = self.shared.secrets[self.secret]
-            return (
-                secret["version"] > self._version_before
-                and (secret["canary"] or {}).get("state") != "running"
-                and secret
-            )
+            canary = secret["canary"] or {}
+            is_advancing = canary.get("state") == "running" and not canary["is_blocked"]
+            return secret["version"] > self._version_before and not is_advancing and secret
 
         return self.wait("the canary ends", ended)
 
@@ -117,6 +115,7 @@ class Case(abc.ABC):
 class WrongValue(Case):
     """It is undone wherever Kubernetes shows the failure in time. Otherwise, the put must have warned.
 
+    If the pods only get the file, nothing can prove the value, and so its canary waits for a user.
     Of two pods that are restarted for a new value, only one starts with it.
     """
 
@@ -129,7 +128,10 @@ class WrongValue(Case):
     def run(self) -> str:
         advice = self.put(self.program.wrong_token, "--canary")
         secret = self.wait_for_verdict()
+        if self.way == Way.FILE:
+            return self._undo_blocked(secret, advice)
         if canary := secret["canary"]:
+            require(canary["state"] == "undone", f"it is blocked: {canary}")
             require(f"{NAMESPACE}/{self.name}" in canary["why"], f"undone for another reason: {canary['why']}")
             self.wait_until_serving(OLD_TOKEN)
             require("undone" in self.shared.safe("rollout", "status", self.secret, code=1), "the undo is not shown")
@@ -138,13 +140,21 @@ class WrongValue(Case):
             count = len(self.shared.starts.pods(self.program.value_format.format(self.program.wrong_token), self.name))
             require(count == 1, f"{count} pods started with the wrong value")
             return "undone after one pod"
-        never_loads = self.way in (Way.FILE, Way.JOB)
+        never_loads = self.way == Way.JOB
         looks_healthy = self.way in (Way.SIGNAL, Way.HTTP) and self.program not in (AT_ONCE, NEVER_READY)
         require(never_loads or looks_healthy, f"it was not undone; the put said: {advice}")
         require(secret["untried"] == never_loads, f"untried is {secret['untried']}")
-        cause = {Way.FILE: "raftsafe.io/notify", Way.JOB: "Job"}.get(self.way, "raftsafe.io/verify")
+        cause = "Job" if never_loads else "raftsafe.io/verify"
         require(self.name in advice and cause in advice, f"the put gave no warning: {advice}")
         return "told at the put"
+
+    def _undo_blocked(self, secret: Any, advice: str) -> str:
+        require((secret["canary"] or {}).get("is_blocked"), f"it is not blocked: {secret}")
+        require(self.name in advice and "raftsafe.io/notify" in advice, f"the put gave no warning: {advice}")
+        self.shared.safe("rollout", "status", self.secret, code=3)
+        self.shared.safe("rollout", "undo", self.secret)
+        self.wait_until_serving(OLD_TOKEN)
+        return "blocked, and told at the put"
 
 
 class GoodValue(Case):
@@ -168,7 +178,7 @@ class GoodValue(Case):
         canary = self.shared.store.ask("get", self.secret, "--timeout", "120")["canary"]
         require(canary, f"the canary ended before the pods were {self.disturbance}")
         secret = self.wait_for_verdict()
-        require(not secret["canary"] and not secret["untried"], f"it did not pass: {secret['canary'] or 'untried'}")
+        require(secret.get("verdict", {}).get("outcome") == "passed", f"it did not pass: {secret}")
         self.wait_until_serving(NEW_TOKEN)
         status = self.shared.safe("rollout", "status", self.secret, "--wait")
         require("safe rollback" not in status, status)

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from raftsafe.install.manifests import NODE_IMAGE
 from raftsafe.model.kube.pod import decode
-from raftsafe.node.canaries.health import STATUS_DELAY_SECONDS
+from raftsafe.node.canaries.look import STATUS_DELAY_SECONDS
 from raftsafe.node.kube import health
 from raftsafe.version import VERSION
 
@@ -87,7 +87,7 @@ def probe_times(namespace: Namespace) -> None:
         for listed in namespace.get("pods")["items"]:
             decoded = decode(listed)
             probes = health.probe_times(decoded)
-            name, status = listed["metadata"]["name"], health.of(decoded, probes)
+            name, status = listed["metadata"]["name"], health.of(decoded)
             is_healthy = status is not None and status.ready and not status.crashes
             if status is not None and is_healthy and name not in measured:
                 derived = probes.seconds_from(status.ready_changed_ms) + STATUS_DELAY_SECONDS

@@ -9,11 +9,11 @@ from ...healing.store import NAMESPACE, Store
 from ..cases import require
 from ..load import say
 from ..pods import Pod, is_ready
-from .manifests import FIELD, MOVED, SECRET, WEB
+from .manifests import FIELD, MOVED, SECRET, WEB, Kind
 from .rows import KILLS, Event, Result, Row, Value, violations
 from .scene import Scene
 
-WARNING: Final = f"{WEB} cannot try the value in one pod first"
+WARNING: Final = f"{WEB} is down until the undo"
 STALLED_SECONDS: Final = 15
 """A twin's update is over when no pod has started with the value for this long, and all that did have failed."""
 LATE_SECONDS: Final = 40
@@ -46,7 +46,6 @@ class Canary:
         scene, row = self._scene, self._row
         self._safe("rollout", "status", self._secret, "--wait", "--timeout", "120")
         victims = self._victims()
-        dry_run = "" if row.one_pod_goes_first else self._dry_run()
         with scene.measured() as result:
             advice = self._write(row.value, "--canary")
             self._disturb(victims)
@@ -58,12 +57,14 @@ class Canary:
         secret = self._store.ask("get", self._secret, "--timeout", "120")
         versions = self._store.ask("history", self._secret, "--timeout", "120")["versions"]
         *later, written, _ = (version["created_ms"] / 1000 for version in versions)
+        verdict = secret.get("verdict", {})
         if row.value == Value.RIGHT:
-            require(not secret["canary"] and not secret["untried"], f"it did not pass: {said}")
+            require(verdict.get("outcome") == "passed", f"it did not pass: {said}")
         else:
-            require(later and f"{scene.namespace}/{WEB}" in secret["canary"]["why"], f"not undone by {WEB}: {said}")
-        if not row.one_pod_goes_first:
-            require(WARNING in dry_run and WARNING in advice, f"no warning: {dry_run} {advice}")
+            is_blamed = verdict.get("pod", "").startswith(f"{scene.namespace}/{WEB}")
+            require(later and is_blamed, f"not undone by {WEB}: {said}")
+        if row.kind == Kind.RECREATE:
+            require(WARNING in advice, f"no warning: {advice}")
         result.seconds = (later[-1] if later else ended) - written
         return result
 
@@ -99,10 +100,6 @@ class Canary:
 
     def _first_holder(self) -> Pod:
         return self._scene.wait("a pod is Ready with the value", lambda: [*filter(is_ready, self._scene.holders())])[0]
-
-    def _dry_run(self) -> str:
-        declared = {"fields": {FIELD: self._row.value}, "for": [f"{self._scene.namespace}/default"], "canary": True}
-        return self._safe("apply", "-f", "-", "--dry-run", stdin=json.dumps({"secrets": {self._secret: declared}}))
 
     def _write(self, value: Value, *options: str) -> str:
         return self._safe("put", self._secret, "--field", FIELD, "--timeout", "120", *options, stdin=value)

@@ -35,7 +35,6 @@ class Event(enum.StrEnum):
     DRAINED = "drained"
     LEADER_KILLED = "leader killed"
     CONTROL_KILLED = "safe-control killed"
-    BUDGET_OF_ONE = "budget allows one"
     BUDGET_OF_NONE = "budget allows nothing"
 
 
@@ -67,8 +66,11 @@ class Row:
         return self.value != Value.RIGHT and not self.event and self.replicas > 1
 
     @property
-    def one_pod_goes_first(self) -> bool:
-        return self.replicas > 1 and self.event != Event.BUDGET_OF_NONE
+    def ready_floor(self) -> int:
+        """The Ready pods that the workload's default strategy keeps, less those that fail late or that the test removes."""
+        max_unavailable = {Kind.ROLLING: self.replicas // 4, Kind.RECREATE: self.replicas}.get(self.kind, 1)
+        fails_late = self.value in (Value.LATE, Value.LATE_IN_ONE)
+        return max(0, self.replicas - max_unavailable - fails_late - self.removes_pods)
 
     @property
     def removes_pods(self) -> bool:
@@ -109,14 +111,13 @@ class Result:
 def violations(row: Row, result: Result) -> Iterator[str]:
     if not result.requests or not result.reached[WEB]:
         yield "no request was sent, or no pod started with the value"
-    if result.failed and row.value in (Value.RIGHT, Value.EXITS):  # no Ready pod ever fails
+    always_has_a_good_pod = row.value in (Value.RIGHT, Value.EXITS) and row.ready_floor > 0
+    if result.failed and always_has_a_good_pod:
         yield f"{result.failed} of {result.requests} requests failed"
-    if not row.one_pod_goes_first:
-        return
-    if result.fewest_ready < (floor := row.replicas - 1 - row.removes_pods):
-        yield f"only {result.fewest_ready} pods were Ready; the limit is {floor}"
+    if result.fewest_ready < row.ready_floor:
+        yield f"only {result.fewest_ready} pods were Ready; the limit is {row.ready_floor}"
     if row.value == Value.RIGHT:
-        if result.new_pods > (limit := sum(size + 1 for size in row.sizes.values())):
+        if result.new_pods > (limit := sum(row.sizes.values())):
             yield f"{result.new_pods} restarts; the limit is {limit}"
         return
     for workload, count in result.reached.items():

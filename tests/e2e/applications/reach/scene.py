@@ -19,7 +19,6 @@ from .manifests import WEB, Kind
 from .rows import Event, Result, Row, Value
 
 REQUEST_TIMEOUT_SECONDS: Final = 3
-BUDGETS: Final = {Event.BUDGET_OF_ONE: 1, Event.BUDGET_OF_NONE: 0}
 
 
 class Scene:
@@ -57,8 +56,8 @@ class Scene:
             pod = manifests.template(name, self.namespace, self.starts, annotations)
             kind = self.row.kind if name == WEB else Kind.ROLLING
             documents.append(manifests.workload(name, kind, size, pod, machines))
-        if self.row.event in BUDGETS:
-            documents.append(manifests.budget(self.row.replicas - BUDGETS[self.row.event]))
+        if self.row.event == Event.BUDGET_OF_NONE:
+            documents.append(manifests.budget(self.row.replicas))
         listed = json.dumps({"apiVersion": "v1", "kind": "List", "items": documents})
         self.kubectl("create", "--validate=false", "-f", "-", stdin=listed)
         self._address = self.kubectl("get", "service", WEB, "-o", "jsonpath={.spec.clusterIP}")

@@ -4,10 +4,11 @@ Each row and each twin has its own namespace. They run concurrently, because mos
 
 `--cases` selects rows by name, such as `stateful-8-late` or `killed`. The rows must end as follows:
 
-- A wrong value is undone after one pod of each workload has started with it, and with at most one pod unavailable.
+- A wrong value is undone after one pod of each workload has started with it, whatever a PodDisruptionBudget allows.
+- The Ready pods never fall below what the workload's strategy keeps, less the one that fails.
 - If a deployment or a drain removes the first pod, at most two pods start with it, one after the other.
-- With one replica, or a budget that allows nothing, it is undone, and the put and a dry run must warn.
-- A right value passes without a failed request, and with at most one extra restart in each workload.
+- With the strategy `Recreate`, the put must warn.
+- A right value passes without a failed request, and replaces each pod once.
 """
 
 import re
