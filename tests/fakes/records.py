@@ -12,6 +12,8 @@ from raftsafe.node.store.changes import Change
 from raftsafe.node.store.commands import Put
 from raftsafe.node.store.rotation import Rotation
 
+from .plans import plan_of
+
 
 def built(kind, **fields):
     """A command whose attributes are given by name. A put clears the others, and a patch keeps them."""
@@ -115,7 +117,7 @@ class DictSource:
         """A new version that only these pods (namespace/name) get."""
         old = self.records[name]
         canary = Canary(old.version + 1, old.version, old.attributes, self.index + 1, 0)
-        return self.put(name, value, older=old, trying=replace(canary, pods=tuple((pod, 1) for pod in pods)))
+        return self.put(name, value, older=old, trying=replace(canary, stored_plan=plan_of(*pods)))
 
     def purge(self, name: str) -> None:
         self.index += 1

@@ -2,8 +2,7 @@
 
 import base64
 
-from raftsafe.node.delivery import policy
-
+from ....fakes.plans import version_in
 from .canary_steps import PATH
 from .rotation_steps import NAME
 
@@ -23,7 +22,7 @@ def holders(api, value):
     record, now_ms = api.node.store.get(NAME), api.node.clock.wall_ms()
 
     def delivered(pod):
-        due = policy.version_for(record, "payments", "api", pod, False, now_ms)
+        due = version_in(record, f"payments/{pod}", now_ms)
         return None if due.deleted else api.node.keyring.open_value(NAME, due.generation, due.write_id, due.sealed)
 
     return [pod for pod in PODS if delivered(pod) == {"value": value}]

@@ -6,9 +6,13 @@ from typing import Any
 import msgpack
 
 from raftsafe.node.store import commands as c
+from raftsafe.node.store import proposing
 from raftsafe.node.store.command_bytes import encode
 from raftsafe.node.store.levels import NEWEST
+from raftsafe.node.store.plan import Plan
+from raftsafe.node.store.verdict import Passed, Untried
 
+from ....fakes.plans import passed
 from ....fakes.records import built
 from ....fakes.stores import new_store
 
@@ -31,6 +35,16 @@ class Log:
 
     def make(self, kind: type[Any], name: str = "a/b", t: int = 1000, **more: Any) -> Any:
         return built(kind, name=name, **self.common(t), **more)
+
+    def advancement(self, plan: Plan, name: str = "a/b", t: int = 1000) -> c.Command:
+        """Return the command with which the leader stores a plan, at the store's level."""
+        return proposing.advancement(self.store.get(name), plan, self.common(t), self.store.level)
+
+    def settlement(self, verdict: Passed | Untried | None = None, name: str = "a/b", t: int = 1000) -> c.Command:
+        """Return the command with which the leader ends a canary, by default as passed."""
+        return proposing.settlement(
+            self.store.get(name), verdict or passed("a/web-0"), self.common(t), self.store.level
+        )
 
     def key(self, generation: int, wrapped: bytes = b"wrapped") -> c.AddKey:
         return c.AddKey(generation=generation, wrapped=wrapped, **self.common())
