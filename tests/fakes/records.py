@@ -68,8 +68,10 @@ class Record:
     def differs_by_pod(self) -> bool:
         return self.trying is not None
 
-    def released(self) -> Record:
+    def settled(self) -> Record:
         return self if self.trying is None else self.former()
+
+    released = settled
 
     def former(self) -> Record:
         assert self.older is not None

@@ -16,15 +16,13 @@ Pruned = Annotated[bool, doc("Older versions were removed to keep the namespace 
 
 EFFECTS: Final = ("in_progress", "rotation_due_ms", "undone")
 """The keys of a change that its audit line repeats. The store's result for a batch maps them by secret name."""
-_FATES: Final = ("continued", "joined", "cancelled", "paused", "finished")
+_FATES: Final = ("continued", "cancelled", "paused", "finished")
 
 
 class InProgress(Answer, frozen=True, kw_only=True, omit_defaults=True):
     """What a command did to the canary and the rotation that were in progress. Each is omitted if there was none."""
 
-    canary: Annotated[
-        str, one_of(*_FATES, description="joined: the change is on trial, and is lost if the canary is undone.")
-    ] = ""
+    canary: Annotated[str, one_of(*_FATES)] = ""
     rotation: Annotated[str, one_of(*_FATES)] = ""
     applier: Annotated[
         str,

@@ -97,9 +97,9 @@ IfVersion = Annotated[Positive | None, about("Only if this is the current versio
 _Canary = Annotated[
     bool,
     about(
-        "Deliver the new version to one pod, then to a quarter, then to all, and roll back if a pod is unhealthy. A "
+        "Deliver the new version to one pod of each workload, then to all, and roll back if a pod is unhealthy. A "
         "new secret is delivered to all pods at once.",
-        hint="true: one pod gets it first, then a quarter, then all",
+        hint="true: one pod of each workload gets it first, then all",
     ),
 ]
 _NoCanary = Annotated[

@@ -8,6 +8,7 @@ secrets.py    writes one secret; apply.py writes many, and rotate.py rotates one
               always_canary.py adds the canary that a secret requires
 values.py     decrypts stored values; secret_reads.py and views.py serve only metadata
               authorship.py and version_changes.py tell who wrote each version, and what it changed
+              canary_views.py shows a canary's plan and verdict
 workloads.py  explains grants and rollouts; privacy.py hides the pods of other namespaces
 cluster.py    serves status, size and keys; quotas.py, metrics.py and recovery.py serve what they name
 backup.py     streams backups; restore.py restores one

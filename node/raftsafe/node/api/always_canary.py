@@ -11,7 +11,6 @@ from raftsafe.model.api.requests import Declared, Patch, Put
 from raftsafe.model.errors import Rejected
 from raftsafe.node.store import commands
 from raftsafe.node.store.records import Record
-from raftsafe.node.store.rules import Action, Fate, state_of
 
 
 def is_required(record: Record | None) -> bool:
@@ -47,18 +46,6 @@ def with_removal[Body: (Put, Patch, Declared)](record: Record | None, body: Body
             hint="use no_canary for one value, or turn always_canary off in a patch without fields",
         )
     return replace(body, always_canary=False)
-
-
-def check_patch_reaches_all_pods(record: Record, body: Patch) -> None:
-    """Raise Rejected if a patch with `no_canary` would join the running canary, so that most pods would miss it."""
-    if not (body.no_canary and body.fields) or state_of(record).fate(Action.PATCH) is not Fate.JOINED:
-        return
-    name = record.name
-    raise Rejected(
-        f"a canary of {name} is running, and this patch would reach only its pods",
-        code="conflict",
-        hint=f"first end it with `safe rollout undo {name}` or `safe rollout promote {name}`, or put all fields",
-    )
 
 
 def with_no_canary(command: commands.Command, body: Put | Patch) -> commands.Command:

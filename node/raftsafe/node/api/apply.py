@@ -53,7 +53,7 @@ from raftsafe.node.store.quotas import NO_USAGE, limit_of
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.rules import Action, Fate, Phase, state_of
 from raftsafe.node.store.store import Rehearsal, Store
-from raftsafe.node.writes.editor import Edited, Editor
+from raftsafe.node.writes.editor import Edited, Editor, check_settings
 from raftsafe.node.writes.generated import fields as generated
 from raftsafe.sidecar.wire import names
 
@@ -327,7 +327,9 @@ def _commands_for(
             context.current().changes[secret.name] = {"nothing_to_try": True}
             puts = editor.puts(record, Action.APPLY, edit)
             return [RepeatGuard(api, secret.name).keeping_way_back(put) for put in puts]
-        if editor.needs_version(record, change := secret.over(WINDOW_KEPT)):
+        change = secret.over(WINDOW_KEPT)
+        check_settings(record, durations.spelled_like(change, record.attributes))
+        if editor.needs_version(record, change):
             return [*editor.puts(record, Action.SET_ACCESS, editor.settings_edit(change))]
         return metadata_changes(secret, record, origin)
     if always_canary.lacks_canary(record, secret):
@@ -463,7 +465,7 @@ def _build_response(api: AdminApi, declared: Iterable[Declared], findings: Findi
         effects["untried"] = "untried" in effects  # the version skipped its canary
         if outcome in ("unchanged", "changed") and record is not None and state_of(record).phase is Phase.CANARY:
             # The declared values are those on trial.
-            effects["in_progress"] = {**effects.get("in_progress", {}), "canary": Fate.JOINED.value}
+            effects["in_progress"] = {**effects.get("in_progress", {}), "canary": Fate.CONTINUED.value}
         effects["nothing_to_try"] = "nothing_to_try" in ctx.changes.get(secret.name, ())
         audit.record_effects(ctx, secret.name, effects)
         applied = msgspec.convert(

@@ -14,8 +14,7 @@ from raftsafe.node.store import commands
 def mark_defects[Command: commands.Command](
     command: Command, findings: Sequence[Finding], changed: Collection[str]
 ) -> Command:
-    """Return the command with a defect noted on each put that starts or joins a canary, if the `changed` fields have
-    one.
+    """Return the command with a defect noted on each put that starts a canary, if the `changed` fields have one.
 
     The store undoes such a canary at once. A put with the purpose "continue" carries an edit over to a running canary,
     and is not marked.

@@ -158,6 +158,10 @@ class Metrics(Collector):
         )
         paused = sum(1 for record in canaries if record.canary and record.canary.is_paused and not record.deleted)
         yield _unlabeled_gauge("canaries_paused", "running canaries that wait for `safe rollout resume`", paused)
+        plans = [record.trying.plan for record in canaries if record.trying is not None and not record.deleted]
+        blocked = sum(1 for plan in plans if plan is not None and plan.is_blocked)
+        help_ = "running canaries that cannot prove their version, and wait for a user"
+        yield _unlabeled_gauge("canaries_blocked", help_, blocked)
 
     def _rotations(self) -> Metric:
         """Count the generated secrets in each rotation state."""

@@ -51,7 +51,7 @@ from raftsafe.node.store.records import Record
 MAX_CONCURRENT_COMMANDS: Final = 64
 """Concurrent commands: enough to share disk syncs, and a fraction of what the leader accepts."""
 MAX_ATTEMPTS: Final = 4
-"""Attempts for a secret that changes between planning and committing, for example with the next wave of a canary."""
+"""Attempts for a secret that changes between planning and committing, for example with the next step of a canary."""
 MAX_GROUPED_BYTES: Final = 16 << 10
 """The largest secret that shares a command with others. MAX_CONCURRENT_COMMANDS of them take a third of a command."""
 SEALED_KEY_NAME: Final = ("raftsafe/backup", "key")

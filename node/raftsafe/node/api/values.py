@@ -25,13 +25,13 @@ from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.api.logins import Logins, password_fields
 from raftsafe.node.certificates import checks
 from raftsafe.node.crypto.primitives import NotAuthentic
-from raftsafe.node.store import canary_transitions, commands, proposing, quotas
+from raftsafe.node.store import commands, proposing, quotas
 from raftsafe.node.store import findings as canary_findings
 from raftsafe.node.store.commands import Origin
 from raftsafe.node.store.records import DELETED, SUPERSEDED, UNDONE, Record, Version
 from raftsafe.node.store.rules import Action
 from raftsafe.node.store.verdict import Untried
-from raftsafe.node.writes.editor import Edit, Edited, Editor, Fields
+from raftsafe.node.writes.editor import Edit, Edited, Editor, Fields, check_settings
 from raftsafe.node.writes.generated import fields as generated
 
 GENERATE_COST: Final = 10
@@ -210,12 +210,13 @@ async def patch(api: AdminApi, call: Call[Patch, Nothing]) -> Written:
         """Build the patch from the local copy, and keep the findings of its certificate checks for the response."""
         nonlocal findings
         record = api.get_record(name)
-        always_canary.check_patch_reaches_all_pods(record, body)
         command, fields = _build_patch(api, name, always_canary.as_required(record, body), origin)
-        command = always_canary.with_no_canary(command, body)
         attributes = body.over(api.get_record(name).attributes)  # during a canary, those of the version on trial
         findings = await check_write(api, name, fields, attributes, commands.time_ms(origin)) if fields else []
         findings += check_passwords(api, name, {field: value for field, value in body.fields.items() if value})
+        if command is None:
+            return None
+        command = always_canary.with_no_canary(command, body)
         return guard.adjust(content_checks.mark_defects(command, findings, body.fields))
 
     answer = guard.report(await api.edit(call, build_command, body.if_version))
@@ -265,8 +266,11 @@ def _fields_to_compare(api: AdminApi, name: str, content: Version | Record) -> F
         return None
 
 
-def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple[commands.Command, Fields]:
-    """Return the command that patches the secret as it is in the local copy, and the newest fields that it writes."""
+def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple[commands.Command | None, Fields]:
+    """Return the command that patches the secret as it is in the local copy, and the newest fields that it writes.
+
+    There is no command if the patch repeats what is on trial.
+    """
     record = api.get_record(name)
     blank_fields.check(record, body, functools.partial(decrypt_version, api, name))
     # A promotion ends the running canary as if it had passed, and writes no field.
@@ -280,9 +284,9 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
         verdict = canary_findings.on_promotion(record.trying, by=origin["actor"])
         audit_fields["untried"] = isinstance(verdict, Untried)
         return proposing.settlement(record, verdict, origin, api.services.store.level), {}
-    is_repeat = _repeats_trial(api, record, body)  # RepeatGuard drops it, however far the canary has come
-    if body.canary and not is_repeat:
-        _check_canary_can_be_joined(record, body, commands.time_ms(origin))
+    if _repeats_trial(api, record, body):
+        context.current().changes[name] = {"fields_set": []}
+        return None, decrypt_version(api, name, record)
     change = _attribute_change(record, body)
     _check_expiry_follows_schedule(record, change)
     # A value is generated for every pattern in advance. The edit uses it only for a field that has no value yet.
@@ -290,11 +294,12 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
         merge(record.attributes, change).patterns if record.rotation is not None or body.generate else {}
     )
     api.limits.charge(GENERATE_COST * len(generated_patterns))
-    editor = api.editor(origin, name, pause=body.pause and not is_repeat)
+    editor = api.editor(origin, name, pause=body.pause)
     edit = functools.partial(
         _edit_version, editor, body, patterns.make_all(generated_patterns), commands.time_ms(origin)
     )
     if not body.fields and not _changes_field_names(record, body, edit):
+        check_settings(record, change)
         if editor.needs_version(record, change):
             return editor.command(record, Action.SET_ACCESS, editor.settings_edit(change), body.if_version), {}
         # Only attributes change, which needs no new version.
@@ -323,24 +328,13 @@ def _repeats_trial(api: AdminApi, record: Record, body: Patch) -> bool:
     """Return whether a patch asks only for what the running canary already tries."""
     if not body.canary or record.trying is None or repeats.lacks_pause(record, body.pause):
         return False
+    if body.if_version not in (None, record.version):
+        return False
     stored = _fields_to_compare(api, record.name, record) or {}
     return body.over(record.attributes) == record.attributes and all(
         value is not None and field in stored and _digest(stored[field]) == _digest(value)
         for field, value in body.fields.items()
     )
-
-
-def _check_canary_can_be_joined(record: Record, change: Attributes, now_ms: int) -> None:
-    """Raise Rejected if a patch cannot be tried in the running canary, whose pods would get it at once."""
-    name = record.name
-    if canary_transitions.in_last_wave(record):
-        problem = "has reached all pods, so they would get this change untried"
-    elif record.trying is not None and record.is_valid(now_ms) and change.starts_after(now_ms):
-        problem = "is running, so its pods would lose the secret until the not-before time"
-    else:
-        return
-    hint = f"wait with `safe rollout status {name} --wait`, or cancel it with `safe rollout undo {name}`"
-    raise Rejected(f"the canary of {name} {problem}", code="conflict", hint=hint)
 
 
 def _check_expiry_follows_schedule(record: Record, change: Attributes) -> None:

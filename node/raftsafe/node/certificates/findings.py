@@ -11,8 +11,7 @@ loads and no intermediate certificate or key is lost; and `chain_order`, for `tl
 If the previous pair was usable, so do `not_loadable`, `pair_incomplete`, a certificate that is expired or becomes valid
 over 10 s later, and `dns_names_lost` if no name is left. A wildcard covers a name. `json_invalid` never does.
 
-A patch that joins a canary and makes a field unusable undoes the whole canary. If there was no earlier value, the
-secret counts as deleted until the next write.
+If there was no earlier value, a secret whose canary is undone for a finding counts as deleted until the next write.
 """
 
 from datetime import UTC, datetime

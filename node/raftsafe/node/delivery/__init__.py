@@ -4,7 +4,7 @@ server.py     accepts streams; greeter.py authenticates them, and connection.py 
 hub.py        decides what to send, without I/O; hub_runner.py runs it on the event loop
 offers.py     offers one secret to one stream; subscriber_sync.py brings a whole stream up to date
 policy.py     decides access; explain.py puts its decision into words, and trail.py audits deliveries
-first_set.py  keeps a new pod from starting with an outdated secret
+first_set.py  keeps a new pod from starting with an outdated secret; canary_gate.py lets it wait for a canary
 trials.py     decides which of a pod's versions are on trial, for `hold=yes`
 reused.py     finds the values that differ from the store's under the same version, after restored volumes
 ranking.py    orders foreign secrets for a pod's volume; volume_planner.py plans which of them it gets

@@ -207,10 +207,17 @@ def gets_trial(record: Record, pod: str, uid: str, in_pod: int, *, can_change: b
     canary = record.trying
     if canary is None:
         return False
-    if in_pod == record.version:
-        return canary.has_admitted
     plan = canary.plan
+    if in_pod > canary.before and _latest_edit(record, in_pod) == record.version:
+        return canary.has_admitted or (plan is not None and plan.has_admitted)
     return can_change and plan is not None and plan.admits(pod, uid)
+
+
+def _latest_edit(record: Record, version: int) -> int:
+    """Return the last version in which the canary of `version` has continued, or `version` itself."""
+    while (old := record.find(version)) is not None and old.continued_in:
+        version = old.continued_in
+    return version
 
 
 def is_witness(record: Record, pod: str) -> bool:

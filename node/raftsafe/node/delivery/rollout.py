@@ -189,7 +189,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
     """
     pinned = policy.is_pinned(receipt.mode, receipt.pinned, newest.name)
     is_applier = policy.is_applier(newest, receipt.namespace, receipt.serviceaccount)
-    on_trial, started_on_trial = (False, False) if is_applier else _part_in_canary(newest, receipt, pinned=pinned)
+    on_trial, started_on_trial = _part_in_canary(newest, receipt, pinned=pinned)
     # The version that this pod is meant to have, which is older than `newest` outside a canary.
     due = policy.version_for(newest, receipt.namespace, receipt.serviceaccount, wall_ms, on_trial=on_trial)
     reason, detail = _obstacle(due, newest, receipt, wall_ms) or _progress(due, receipt, stale, applied, newest.version)
@@ -249,6 +249,8 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
 
 def _part_in_canary(record: Record, receipt: Receipt, *, pinned: bool) -> tuple[bool, bool]:
     """Return whether a running pod is meant to have the version on trial, and whether it has started with it."""
+    if policy.is_applier(record, receipt.namespace, receipt.serviceaccount):
+        return False, False
     placed = receipt.placed.get(record.name, 0)
     pod = f"{receipt.namespace}/{receipt.pod}"
     on_trial = policy.gets_trial(record, pod, receipt.pod_uid, placed, can_change=not pinned)

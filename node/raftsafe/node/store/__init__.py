@@ -7,6 +7,8 @@ derived from them.
     rules.py        has the table of what each command does in each state of a secret
     transitions.py  computes the new records, with a module for each feature, such as canary_transitions.py
     canary.py       defines a change in progress, as do rotation.py, applier.py and overlap.py
+    plan.py         defines the plan of a canary, and verdict.py its end; findings.py and verdict_lookup.py read them
+    interim.py      keeps both in the older columns, until the level has risen after an upgrade
     authors.py      defines who is recorded as the author of a version
     canary_requirement.py   keeps `always_canary` with a secret
     proposing.py    checks a command before it enters the log; quotas.py limits each namespace

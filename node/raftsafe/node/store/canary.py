@@ -98,7 +98,7 @@ class Canary(Stored, frozen=True):
     index: Count
     """The log index of the put."""
     since_ms: Millis
-    """When the current wave began."""
+    """When it last advanced."""
     wave: Positive = 1
     """The number of the current Wave."""
     pods: Annotated[tuple[tuple[Name, Count], ...], Meta(max_length=MAX_PAUSED_PODS)] = ()
@@ -136,6 +136,8 @@ class Canary(Stored, frozen=True):
     """The canary has begun with a held pod. Once it has a wave, also if some workload holds only other fields."""
     stored_plan: Annotated[Plan | None, since_level(Level.PLANS)] = None
     """Read it as `plan`."""
+    had_admitted: Annotated[bool, since_level(Level.PLANS)] = False
+    """It has continued with an edited version, and pods may have the earlier one."""
 
     @property
     def plan(self) -> Plan | None:
@@ -170,7 +172,7 @@ class Canary(Stored, frozen=True):
     @property
     def has_admitted(self) -> bool:
         """Whether any pod may have the version on trial."""
-        if self.stored_plan is not None and self.stored_plan.has_admitted:
+        if self.had_admitted or (self.stored_plan is not None and self.stored_plan.has_admitted):
             return True
         return bool(self.pods) or self.has_restarts or self.wave > Wave.ONE_POD
 

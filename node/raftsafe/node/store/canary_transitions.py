@@ -4,9 +4,9 @@ The new version is "on trial". Pods outside the canary keep the "settled" versio
 
 `Record.trying` is the running canary, or None, and `Record.former()` is the secret as the other pods have it.
 
-A put's `purpose` is "step" for a step of a rotation, and "join" for an edit of the version on trial. It is "continue"
-if the version on trial is put again after the settled version got the same edit. `level` is the store's storage level.
-Below the levels MARKS and CHANGE_RULES, the earlier rules apply, because old log entries must replay as they did.
+commands.py describes the purposes of a put. `level` is the store's storage level. Below the levels MARKS, CHANGE_RULES
+and PLANS, the earlier rules apply, with their waves and service accounts, because old log entries must replay as they
+did.
 """
 
 from msgspec.structs import asdict, replace
@@ -46,14 +46,14 @@ def must_undo_first(old: Record, put: c.Put, attributes: Attributes, level: int)
         return True
     has_pods = bool(old.trying.pods) or old.trying.wave > Wave.ONE_POD
     starts_later = attributes.starts_after(put.t)
-    return in_last_wave(old) or (level >= Level.CHANGE_RULES and has_pods and starts_later)
+    return _in_last_wave(old) or (level >= Level.CHANGE_RULES and has_pods and starts_later)
 
 
 def begin(old: Record, put: c.Put, index: int, level: int) -> Canary | None:
     """Return the canary of a new version after `old`, or None if it goes to all pods at once.
 
-    While another version is on trial, the pods that have it get this one at once, since they cannot go back, and the
-    others keep what they have. If the secret was deleted before its last canary had passed, the others get nothing."""
+    If another version is still on trial, its settled version stays the one that the other pods keep. If the secret was
+    deleted before its last canary had passed, they get nothing."""
     # No pod has a deleted secret, so there is nothing to protect. The exception is a secret that was deleted with a
     # canary: without a new one, deleting it would let a failed value reach all pods.
     if old.deleted and old.canary is None:
@@ -106,8 +106,8 @@ def _contents(running: Canary | None, purpose: c.Purpose) -> Contents:
     return "both" if purpose == "join" and running is not None and running.has_step else "write"
 
 
-def carry_over(before_batch: Record | None, record: Record) -> Record:
-    """Carry the pods and the wave of the canary that ran before a batch over to the canary that the batch has begun.
+def carry_over(before_batch: Record | None, record: Record, level: int) -> Record:
+    """Carry the canary that ran before a batch over to the one that the batch has begun, without its plan.
 
     Such a batch edits the settled version and then puts the edited version on trial again.
     """
@@ -126,6 +126,7 @@ def carry_over(before_batch: Record | None, record: Record) -> Record:
         contents=running.contents if still_a_step else "write",
         # The order of the pods derives from the seed, which must not change when `before` does.
         seed=running.seed or running.before,
+        had_admitted=level >= Level.PLANS and running.has_admitted,
     )
     history = tuple(
         replace(old, continued_in=record.version) if old.version == running.version else old for old in record.history
@@ -138,8 +139,8 @@ def _is_step(settled: Rotation | None, tried: Rotation | None) -> bool:
     return settled is not None and tried is not None and settled.position != tried.position
 
 
-def in_last_wave(record: Record) -> bool:
-    """Return whether all pods have a version that has not passed yet.
+def _in_last_wave(record: Record) -> bool:
+    """Return whether an Admit has given all pods a version that has not passed yet.
 
     A new canary must undo that version first, or it would become the version to fall back to.
     """

@@ -55,8 +55,8 @@ MAX_NAMED_FIELDS: Final = 5
 Actor = Annotated[str, Meta(max_length=MAX_ACTOR_CHARACTERS, pattern=LINE)]
 Purpose = Literal["", "step", "join", "continue"]
 """How a put relates to the change in progress. Empty: it does not build on it. "step": it is a step of the rotation.
-"join": it edits the version on trial. "continue": it is the version on trial again, after the same batch has made the
-same edit to the settled version."""
+"continue": it is the version on trial again, after the same batch has made the same edit to the settled version.
+"join": it edits the version on trial; only 0.11.0 and earlier propose that."""
 ApplierOutcome = Literal["confirmed", "accepted", "forced", "waiting"]
 """accepted: the applier accepts all values already, so applications get them, but it has still to remove others."""
 

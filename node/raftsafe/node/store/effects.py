@@ -7,8 +7,7 @@ A change in progress is a canary, a rotation, or the wait for an applier. In a `
 that a canary is trying, and `settled` is the one that the other pods keep. A `Fate` says what became of a change in
 progress (rules.py).
 
-A put's purpose is "step" for a step of a rotation, and "join" for an edit of the version on trial. It is "continue" if
-the version on trial is put again after the settled version got the same edit.
+commands.py describes the purposes of a put.
 
 A write with a canary that repeats a value does this. If all pods have the value, no canary starts (`nothing_to_try`).
 If it is the value from before a running canary, that canary ends, unless the secret has an applier. If an undo has

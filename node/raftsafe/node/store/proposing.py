@@ -7,7 +7,7 @@ from raftsafe.model.errors import LEVEL_TOO_LOW, Rejected, Retry
 from raftsafe.model.levels import LOWEST_WRITABLE, Level
 from raftsafe.node.store import commands as c
 from raftsafe.node.store import interim
-from raftsafe.node.store.canary import FirstPod, Wave
+from raftsafe.node.store.canary import MAX_FIRST_PODS, FirstPod, Wave
 from raftsafe.node.store.command_bytes import decode
 from raftsafe.node.store.levels import RELEASES
 from raftsafe.node.store.plan import Participant, Plan
@@ -49,10 +49,17 @@ def is_essential(store: Store, data: bytes) -> bool:
 
 
 def advancement(record: Record, plan: Plan, origin: c.Origin, level: int) -> c.Advance | c.Admit:
-    """Build the command that stores the plan of the running canary, in a store at `level`."""
+    """Build the command that stores the plan of the running canary, in a store at `level`.
+
+    Raises Rejected if the plan is too large for that level.
+    """
     if level >= Level.PLANS:
         return c.Advance(**origin, name=record.name, index=record.index, plan=plan)
     assert record.trying is not None
+    packed = interim.pack_plan(plan)
+    if len(packed) > MAX_FIRST_PODS:
+        message = f"its plan is too large for a store at level {level}, and waits for level {Level.PLANS:d}"
+        raise Rejected(message, code="too_large", hint="`safe status` shows when the level rises, or what blocks it")
     begun = [each for each in plan.participants if each.step is not Step.QUEUED and each.way is not Way.NONE]
     return c.Admit(
         **origin,
@@ -60,7 +67,7 @@ def advancement(record: Record, plan: Plan, origin: c.Origin, level: int) -> c.A
         index=record.index,
         wave=record.trying.wave,
         first_pods=tuple(map(_as_first_pod, begun)) or None,
-        last=interim.pack_plan(plan),
+        last=packed,
         has_hold=any(each.way is Way.HOLD for each in begun),
     )
 

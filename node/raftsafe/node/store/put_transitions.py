@@ -50,10 +50,7 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
         attributes = _with_inherited(old, command, attributes, level)
     # A new secret gets no canary, because it has no version that the other pods could keep.
     if command.canary and old is not None:
-        if canaries.must_undo_first(old, command, attributes, level):
-            verdict = Undone(Cause.REPLACED, by=command.actor)
-            author = authors.of_undo(command.actor)
-            old = canaries.undo(old, verdict, "", command.t, index, limits, level, command.fallback, author)
+        old = _without_replaced_canary(old, command, attributes, index, limits, level)
         canary = canaries.begin(old, command, index, level)
     keeps_grants = command.grants is None
     skips_canary = command.no_canary and bool(attributes.always_canary)
@@ -84,7 +81,7 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
         author=_author(old, command, level),
         untouched=command.untouched,
         no_canary=skips_canary,
-        verdict=_waived(command, level) if skips_canary else None,
+        verdict=_waiver(command, level, skips_canary=skips_canary),
     )
 
 
@@ -95,8 +92,19 @@ def check_grant_count(name: str, count: int, before: int, limits: Limits) -> Non
         raise refusal("too_large", message, "use * for the service account, or revoke some")
 
 
-def _waived(command: c.Put, level: int) -> Untried | None:
-    return Untried(Waiver.NO_CANARY, by=command.actor) if level >= Level.PLANS else None
+def _without_replaced_canary(
+    old: Record, command: c.Put, attributes: Attributes, index: int, limits: Limits, level: int
+) -> Record:
+    """Return the secret on which a new canary begins: `old`, after the undo of a version that pods may have."""
+    if not canaries.must_undo_first(old, command, attributes, level):
+        return old
+    verdict = Undone(Cause.REPLACED, by=command.actor)
+    author = authors.of_undo(command.actor)
+    return canaries.undo(old, verdict, "", command.t, index, limits, level, command.fallback, author)
+
+
+def _waiver(command: c.Put, level: int, *, skips_canary: bool) -> Untried | None:
+    return Untried(Waiver.NO_CANARY, by=command.actor) if skips_canary and level >= Level.PLANS else None
 
 
 def _author(old: Record | None, command: c.Put, level: int) -> str:

@@ -38,7 +38,7 @@ def resumed(record: Record, t: int) -> Record:
     return replace(record, rotation=postponed(record.rotation, record.name, record.attributes, t))
 
 
-def after_wave(before: Record, record: Record, t: int) -> Record:
+def after_canary(before: Record, record: Record, t: int) -> Record:
     """Postpone a rotation that became due during a long canary, if that canary has just passed with new values."""
     if record.trying is not None or record.rotation is None:
         return record

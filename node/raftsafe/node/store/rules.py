@@ -22,23 +22,18 @@ An unusable certificate also cancels a canary that a deletion has paused, and th
 brings back a deleted value: after a deletion and a new canary, the other pods get nothing, and an undo leaves the
 secret deleted.
 
-`patch --canary` needs a field to set or remove, and its settings are on trial too. It is refused during the last wave,
-because all pods would get it untried, and if its not-before time would withdraw the version on trial. An apply of the
-values on trial changes nothing, and reports "joined".
+`patch --canary` needs a field to set or remove, and its settings are on trial too. No edit is made to the version on
+trial alone, because an undo would lose it. A write that repeats what is on trial changes nothing, and succeeds.
 
-A new canary goes at once to the pods of the one that it cancels, because a pod never accepts an older version. It
-starts with one pod instead if that canary was in its last wave or was restarting pods, or if the new version is not
-valid yet.
+A new canary first undoes the running one, if any pod may have its version. A canary that continues with an edited
+version is planned again.
 
-With `hold=yes`, no value may reach the pods of a wave before a held pod. So once a wave has begun, a new canary starts
-from the beginning, and an edit of the values cannot join.
-
-A paused canary stays paused through every command that continues or joins it, and through a deletion. A new canary is
-paused only if its own write asks for that. Such a write cannot join a canary that is beyond its first pods.
+A paused canary stays paused through every command that continues it, and through a deletion. A new canary is paused
+only if its own write asks for that.
 
 A change of grants or of the validity window applies inside and outside a canary. A window is rejected if either version
-would then end before it begins. Rotation settings that do not fit the settled version's fields apply only to the
-version on trial.
+would then end before it begins. Rotation settings are refused if they do not fit the settled version's fields. During
+the canary of a write, so are those that add or remove fields.
 
 A put or patch of an unchanged value creates a version, and an apply does not. Neither notifies or restarts a pod. A
 write without a canary gives its value to all pods, even one that is on trial or was undone. To postpone a canary, undo
@@ -91,12 +86,12 @@ class Action(enum.Enum):
     ROTATE_FORCE = "`rotate --force`"
     ROTATE_NOW = "`rotate --now`"
     RESUME = "`rollout resume`"
-    PROMOTE = "`rollout promote`; the last wave passes"
+    PROMOTE = "`rollout promote`; the canary passes"
     UNDO = "`rollout undo`; a pod is unhealthy"
     DELETE = "`delete`"
     UNDELETE = "`undelete`"
     PURGE = "`purge`"
-    NEXT_WAVE = "the store starts a wave"
+    ADVANCE = "the store gives the version to all pods"
     NEXT_STEP = "the store takes a rotation step"
     RETIRE = "the store ends the overlap"
 
@@ -110,7 +105,7 @@ class Fate(enum.StrEnum):
     CONTINUED = "continued"
     """It goes on. An edit of fields is made to the settled version and to the version on trial."""
     JOINED = "joined"
-    """The edit is made to the version on trial only, and is undone with it."""
+    """An edit was made to the version on trial only. Only the log entries of 0.11.0 and earlier have this result."""
     CANCELLED = "cancelled"
     """It is discarded. The command builds on the settled version."""
     PAUSED = "paused"
@@ -133,7 +128,6 @@ class Row(NamedTuple):
 NONE = Fate.NONE
 REFUSED = Fate.REFUSED
 CONTINUED = Fate.CONTINUED
-JOINED = Fate.JOINED
 CANCELLED = Fate.CANCELLED
 PAUSED = Fate.PAUSED
 FINISHED = Fate.FINISHED
@@ -143,10 +137,10 @@ TABLE: Final[Mapping[Action, Row]] = {
     #                        idle     rotation   cleanup    step canary canary    deleted    applier
     Action.PUT:          Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CANCELLED, CANCELLED, CONTINUED),
     Action.PUT_CANARY:   Row(NONE,    PAUSED,    PAUSED,    CANCELLED, CANCELLED, CANCELLED, CONTINUED),
-    Action.PATCH:        Row(NONE,    CONTINUED, CONTINUED, CONTINUED, JOINED,    REFUSED,   CONTINUED),
-    Action.PATCH_CANARY: Row(NONE,    PAUSED,    PAUSED,    JOINED,    JOINED,    REFUSED,   CONTINUED),
+    Action.PATCH:        Row(NONE,    CONTINUED, CONTINUED, CONTINUED, REFUSED,   REFUSED,   CONTINUED),
+    Action.PATCH_CANARY: Row(NONE,    PAUSED,    PAUSED,    REFUSED,   REFUSED,   REFUSED,   CONTINUED),
     Action.APPLY:        Row(NONE,    CONTINUED, CONTINUED, CONTINUED, CANCELLED, CANCELLED, CONTINUED),
-    Action.APPLY_CANARY: Row(NONE,    PAUSED,    PAUSED,    JOINED,    CANCELLED, CANCELLED, CONTINUED),
+    Action.APPLY_CANARY: Row(NONE,    PAUSED,    PAUSED,    REFUSED,   CANCELLED, CANCELLED, CONTINUED),
     Action.DEFECTIVE:    Row(NONE,    CONTINUED, CONTINUED, CANCELLED, CANCELLED, PAUSED,    CONTINUED),
     Action.SET_ACCESS:   Row(NONE,    CONTINUED, CONTINUED, CONTINUED, CONTINUED, REFUSED,   CONTINUED),
     Action.REVOKE:       Row(NONE,    CONTINUED, CONTINUED, CONTINUED, CONTINUED, PAUSED,    CONTINUED),
@@ -161,12 +155,12 @@ TABLE: Final[Mapping[Action, Row]] = {
     Action.DELETE:       Row(NONE,    PAUSED,    PAUSED,    PAUSED,    PAUSED,    REFUSED,   PAUSED),
     Action.UNDELETE:     Row(REFUSED, REFUSED,   REFUSED,   REFUSED,   REFUSED,   CONTINUED, CONTINUED),
     Action.PURGE:        Row(NONE,    CANCELLED, CANCELLED, CANCELLED, CANCELLED, CANCELLED, CANCELLED),
-    Action.NEXT_WAVE:    Row(REFUSED, REFUSED,   REFUSED,   CONTINUED, CONTINUED, REFUSED,   REFUSED),
+    Action.ADVANCE:      Row(REFUSED, REFUSED,   REFUSED,   CONTINUED, CONTINUED, REFUSED,   REFUSED),
     Action.NEXT_STEP:    Row(NONE,    CONTINUED, CONTINUED, REFUSED,   REFUSED,   REFUSED,   REFUSED),
     Action.RETIRE:       Row(REFUSED, FINISHED,  FINISHED,  REFUSED,   REFUSED,   REFUSED,   REFUSED),
 }
 # fmt: on
-WHILE_PAUSED: Final[Mapping[Action, Fate]] = {Action.RESUME: CONTINUED, Action.NEXT_WAVE: REFUSED}
+WHILE_PAUSED: Final[Mapping[Action, Fate]] = {Action.RESUME: CONTINUED, Action.ADVANCE: REFUSED}
 """Where a paused canary differs from the column `canary`."""
 
 

@@ -238,9 +238,9 @@ def _apply_to_draft(state: View, batch: c.Batch, index: int, limits: Limits) -> 
         if isinstance(change, c.Put):
             check_not_retired(state, change.generation)
         record = _record_after(draft, change, index, limits)
-        # This batch edits both versions of a secret with a canary, which must keep its pods and its wave.
+        # This batch edits both versions of a secret with a canary, which goes on.
         if isinstance(change, c.Put) and change.purpose == "continue":
-            record = canaries.carry_over(state.get(record.name), record)
+            record = canaries.carry_over(state.get(record.name), record, state.level)
         if isinstance(change, c.Put) and change.released:
             record = released[record.name] = _waiting_for_applier(state, before, record, change)
         elif change is last_change[record.name]:  # pods never see the versions in between
@@ -301,11 +301,11 @@ def _record_after(state: View, command: c.Single, index: int, limits: Limits) ->
         return _set_grants(record, grants, command, index)
     if isinstance(command, c.Admit):
         admitted = canaries.admit(record, command, index, level)
-        return rotations.after_wave(record, admitted, command.t) if level >= Level.CHANGE_RULES else admitted
+        return rotations.after_canary(record, admitted, command.t) if level >= Level.CHANGE_RULES else admitted
     if isinstance(command, c.Advance):
         return canaries.advance(record, command, index)
     if isinstance(command, c.Settle):
-        return rotations.after_wave(record, canaries.settle(record, command, index), command.t)
+        return rotations.after_canary(record, canaries.settle(record, command, index), command.t)
     if isinstance(command, c.NoteRotation):
         return _note_rotation(record, command, index)
     if isinstance(command, c.NoteApplier):

@@ -4,9 +4,9 @@ During a canary, a secret has two versions in use. A caller describes its edit f
 module decides which versions get it, so that the fields, attributes and rotation of every new version come from one
 older version.
 
-The rules give a running canary a *fate*: an edit *joins* it if only the trial version gets the edit, and it is
-*continued* if both versions do. With an applier, every version that is built here goes on accepting the *logins* that
-pods use (node/store/overlap.py).
+The rules give a running canary a *fate*: it is *continued* if both versions get the edit. No edit is made to the
+version on trial alone, because an undo would lose it. With an applier, every version that is built here goes on
+accepting the *logins* that pods use (node/store/overlap.py).
 """
 
 import contextlib
@@ -62,7 +62,7 @@ class Editor:
         grants: tuple[str, ...] | None = None,
         pause: bool = False,
     ) -> None:
-        """With `pause`, the canary that the request begins or joins is paused."""
+        """With `pause`, the canary that the request begins is paused."""
         self._decryptor = decryptor
         self._builder = PutBuilder(encryptor, clock)
         self._origin = origin
@@ -97,14 +97,16 @@ class Editor:
     def puts(self, record: Record | None, action: Action, edit: Edit) -> list[commands.Put]:
         """Return one put, or two that belong in one batch. The caller guards them against other changes.
 
-        The settled version is edited, unless the edit joins or continues a running canary. Raises Rejected.
+        The settled version is edited, unless the edit continues a running canary. Raises Rejected.
         """
         as_canary = action in (Action.PUT_CANARY, Action.PATCH_CANARY, Action.APPLY_CANARY)
         if record is None or record.deleted:
             return [self._put(edit(None), canary=as_canary)]
         state = state_of(record)
         fate = state.fate(action)
-        assert fate is not Fate.REFUSED, "the caller words the refusal"
+        if fate is Fate.REFUSED:
+            assert state.trial is not None, "the caller words any other refusal"
+            raise _behind_canary(record, "this change")
 
         if action is Action.ROTATE_NOW and overlap.is_outside_window(record, self._now_ms):
             # The applier cannot get the waiting version, so that is discarded, together with any canary behind it.
@@ -121,11 +123,7 @@ class Editor:
                 return _beside_new_login(edited, version or record, beside, self._now_ms)
             return self._with_logins_in_use(record, edited, version or record, beside)
 
-        if state.trial is not None and fate is Fate.JOINED:
-            self._check_pause_can_join(record)
-            self._check_hold_allows_join(record, edit)
-            puts = [self._put(build(state.trial, on_trial=True), canary=True, purpose="join")]
-        elif state.trial is not None and fate is Fate.CONTINUED:
+        if state.trial is not None and fate is Fate.CONTINUED:
             puts = self._edit_both(state.settled, state.trial, build)
         else:
             puts = [self._put(build(state.settled, on_trial=as_canary), canary=as_canary)]
@@ -133,29 +131,6 @@ class Editor:
             self._for_applier(record, action, puts)
             if record.attributes.applier or puts[-1].attributes.applier
             else puts
-        )
-
-    def _check_pause_can_join(self, record: Record) -> None:
-        """Raise Rejected if a write with a pause would reach the many pods of the running canary."""
-        if self._pause and record.trying is not None and record.trying.is_too_wide_to_pause:
-            name = record.name
-            hint = f"wait with `safe rollout status {name} --wait`, or cancel it with `safe rollout undo {name}`"
-            message = f"the canary of {name} is beyond its first pods, so this change cannot be paused"
-            raise Rejected(message, code="conflict", hint=hint)
-
-    def _check_hold_allows_join(self, record: Record, edit: Edit) -> None:
-        """Raise Rejected if an edit would give the pods of a wave values that no held pod has verified."""
-        if record.trying is None or not record.trying.would_bypass_hold:
-            return
-        # A dry run with a pause gets here without the right to read, so the result must not confirm a guessed value.
-        if not self._pause and edit(record).fields == self.decrypt(record):
-            return
-        name = record.name
-        raise Rejected(
-            f"the pods in the canary of {name} would get this change before a pod with `hold=yes` has verified it",
-            code="conflict",
-            hint=f"wait with `safe rollout status {name} --wait`, or cancel it with `safe rollout undo {name}`; "
-            "then write the change with a canary of its own (--canary, or `canary: true`)",
         )
 
     def undo(self, record: Record, why: str) -> commands.Undo:
@@ -337,7 +312,7 @@ class Editor:
         return [self._put(new_settled, canary=False), continued]
 
     def _put(self, edited: Edited, *, canary: bool, purpose: commands.Purpose = "") -> commands.Put:
-        """Encrypt an edited version as a put. `purpose` says whether it joins or continues a running canary."""
+        """Encrypt an edited version as a put. `purpose` says whether it continues a running canary."""
         put = self._builder.sealed_put(
             self._origin,
             self._name,
@@ -358,6 +333,25 @@ def build_undo(
 ) -> commands.Undo:
     """Do `Editor.undo`, for a caller that has no access to values."""
     return Editor(encryptor, decryptor, clock, origin, record.name).undo(record, why)
+
+
+def check_settings(record: Record, change: Attributes) -> None:
+    """Raise Rejected if a change of attributes alone would be lost with the undo of the running canary."""
+    if record.trying is None:
+        return
+    lasting = canary_transitions.change_for_settled(record.former(), change)
+    if lasting.over(record.attributes) != change.over(record.attributes):
+        raise _behind_canary(record, "rotation settings that fit only that version")
+
+
+def _behind_canary(record: Record, what: str) -> Rejected:
+    name = record.name
+    return Rejected(
+        f"version {record.version} of {name} is in a canary, whose undo would discard {what}",
+        code="conflict",
+        hint=f"wait with `safe rollout status {name} --wait`, or end the canary with `safe rollout undo {name}` or "
+        f"`safe rollout promote {name}`; then write again",
+    )
 
 
 def _may_run_beside(settled: Record, trial: Attributes, now_ms: int) -> bool:

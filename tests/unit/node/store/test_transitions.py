@@ -250,7 +250,7 @@ def test_rollback_and_history_preserve_every_field_of_a_version(log: Any) -> Non
     record = log.store.get("a/b")
     assert record.history == (first, second)
     describe_its_past = ("version", "created_ms", "weight", "mark", "access", "recipe", "continued_in")
-    describe_its_write = ("author", "untouched")
+    describe_its_write = ("author", "untouched", "verdict")
     for field in fields(Version):
         if field.name not in describe_its_past + describe_its_write:
             old, new, now = (getattr(each, field.name) for each in (first, second, record))
