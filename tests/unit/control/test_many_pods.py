@@ -12,7 +12,7 @@ from raftsafe.control.controller.restarting.api import Namespace
 from raftsafe.control.controller.store import Sidecars
 from raftsafe.install.installation import delivery_address
 from raftsafe.kube import pod_status, pod_summary, scheduling
-from raftsafe.model.api.answers import Sidecar
+from raftsafe.model.api.answers import Canary, Sidecar
 
 from ...fakes.answers import made
 
@@ -54,12 +54,12 @@ def items(path, *_, **__):
 
 
 API = SimpleNamespace(items=items, text=lambda *_, **__: "a log line")
-STORE = SimpleNamespace(sidecars=lambda: Sidecars((), frozenset(), whole=True))
+CANARIES = {"shop/db": made(Canary, state="running", wave=1, waves=2, first_pods=[{"workload": "shop/Deployment/web"}])}
+STORE = SimpleNamespace(sidecars=lambda: Sidecars((), frozenset(), whole=True), canaries=lambda: CANARIES)
 FAILING = made(Sidecar, namespace="shop", connected=True, notify_check="no permission", notify=None)
 READERS = {
     "events": lambda: PodEvents(API, STORE, "raftsafe", {"shop"}).sidecars(),
-    "restarts": lambda: Namespace(API, "shop"),
-    "restarts for a canary": lambda: Namespace(API, "shop").pods_of_account("web"),
+    "restarts": lambda: Namespace(API, "shop").pods,
     "replacement, by node": lambda: read.survey(API).pods_on("worker"),
     "replacement, by label": lambda: read.survey(API).list_pods("", ""),
     "doctor, pending": lambda: gather_pods.pending_pods(API, "raftsafe"),

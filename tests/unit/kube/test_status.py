@@ -24,7 +24,7 @@ def status(message, **more):
 def test_a_denied_write_raises_with_the_reason_whatever_its_status(scripted, code):
     scripted.script = [response(code, status("a freeze\nuntil Monday"))]
     api = scripted.api
-    for write in (api.patch, api.replace, api.create, api.create_on, lambda path, _: api.delete(path)):
+    for write in (api.patch, api.replace, api.create, lambda path, _: api.delete(path)):
         with pytest.raises((ForbiddenError, UnavailableError), match=f"status {code}: a freeze until Monday$"):
             write(WEB, {})
 

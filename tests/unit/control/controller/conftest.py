@@ -2,9 +2,7 @@
 
 import contextlib
 import dataclasses
-import os
 import signal
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -14,13 +12,12 @@ import pytest
 from raftsafe.client.connection import Connection
 from raftsafe.control.controller.store import Store
 from raftsafe.install import manifests
-from raftsafe.node.store import commands
-from raftsafe.node.store.command_bytes import encode
 
 from ....fakes.admin_api import Server as AdminServer
 from ....fakes.apiserver import ApiServer
 from ....fakes.cluster import Cluster
 from .control_process import Control
+from .leader import Leader
 
 
 class Writable(Store):
@@ -40,15 +37,8 @@ def store(tmp_path: Path, server: Any, tls: Any) -> Iterator[Store]:
 
 
 @pytest.fixture
-def admit(server: Any) -> Callable[..., None]:
-    """Advance the canary of shop/db to a wave, as the leader does."""
-
-    def to(wave: int, **more: Any) -> None:
-        origin = {"rid": os.urandom(16), "t": int(time.time() * 1000), "actor": "node safe-0", "name": "shop/db"}
-        command = commands.Admit(**origin, index=server.node.store.get("shop/db").index, wave=wave, **more)
-        server.call(server.node.raft.propose(encode(command, server.node.store.level), 1.0))
-
-    return to
+def leader(server: Any) -> Leader:
+    return Leader(server)
 
 
 @contextlib.contextmanager

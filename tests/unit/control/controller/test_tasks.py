@@ -161,15 +161,19 @@ def test_standby_replica_dequeues_deleted_resources(api: Any, tasks: Tasks) -> N
     while tasks.due():
         pass
     ended, kind = threading.Event(), ("raftsafe.io", "safesecrets")
+
+    def queued() -> set[Any]:
+        return tasks._queue.tasks() | tasks._edited.tasks()
+
     for path, seen, query in tasks.watches():
         loop.Watch(Api(in_cluster(*api.found)), path, seen, ended, **query).start()
     try:
         for name in ("first", "second", "kept"):
             api.cluster.put(*kind, {"metadata": {"name": name, "namespace": "shop"}, "spec": {}})
-        until(lambda: len(tasks._queue.tasks()) == 3, "all are noted")
+        until(lambda: len(queued()) == 3, "all are noted")
         for name in ("first", "second"):
             api.cluster.delete((*kind, "shop", name))
-        until(lambda: tasks._queue.tasks() == {SecretTask("shop", "kept")}, "what is gone is forgotten")
+        until(lambda: queued() == {SecretTask("shop", "kept")}, "what is gone is forgotten")
     finally:
         ended.set()
 

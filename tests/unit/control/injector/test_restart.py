@@ -2,7 +2,9 @@
 
 import pytest
 
-from .webhook import ask, denial, pod
+from raftsafe.model.kube.workloads import RESTARTED_AT
+
+from .webhook import ask, denial, injected, pod
 
 ASKED = {"raftsafe.io/notify": "restart"}
 
@@ -34,3 +36,8 @@ def test_restart_without_a_supported_workload_causes_a_warning(kind, said):
 
 def test_restart_in_init_mode_is_denied():
     assert "in mode init" in denial(pod({**ASKED, "raftsafe.io/mode": "init"}))
+
+
+def test_pod_of_a_restarted_workload_is_injected():
+    assert not RESTARTED_AT.startswith("raftsafe.io/"), "the webhook of 0.11.0 would deny it after a rollback"
+    assert injected(pod({RESTARTED_AT: "2030-01-01T00:00:00Z"}))["spec"] == injected(pod({}))["spec"]

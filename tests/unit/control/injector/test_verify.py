@@ -1,5 +1,6 @@
 """The check that a pod gets for the short form of `verify`, and for `header=`, as its sidecar reads it."""
 
+import dataclasses
 import json
 
 import pytest
@@ -7,8 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftsafe.control.injector.admission import inject, review_workload
-from raftsafe.control.injector.annotations import PodDenied
+from raftsafe.control.injector.annotations import PodDenied, read_options
 from raftsafe.control.injector.patch import InjectorSettings
+from raftsafe.control.injector.verify import image_warnings
 from raftsafe.model.kube.pods import template_holds
 from raftsafe.sidecar.settings.environment import load
 from raftsafe.sidecar.settings.route import Route
@@ -188,3 +190,16 @@ def test_any_text_is_denied_or_stays_in_the_pod(parts):
     if settings.verify is not None:
         assert settings.verify.target.startswith("http://127.0.0.1:8080/")
         assert settings.verify_route.address == ADDRESS
+
+
+@pytest.mark.parametrize("check", [":8080/pay", "http GET http://127.0.0.1:8080/pay header=Host:shop hold=yes"])
+def test_watch_reaches_the_sidecar_in_both_forms(check):
+    assert settings_of(with_check(f"{check} watch=0", web())).verify.watch == 0
+    assert "watch" in denial(with_check(f"{check} watch=soon", web()))
+
+
+@pytest.mark.parametrize(("tag", "is_warned"), [("0.11.0", True), ("latest", True), ("0.12.0", False)])
+def test_watch_gets_a_warning_if_the_image_may_refuse_it(tag, is_warned):
+    options = read_options({"raftsafe.io/verify": "http GET http://127.0.0.1:8080/pay watch=0"}, "shop")
+    warnings = image_warnings(dataclasses.replace(options, custom_image=True), f"example/sidecar:{tag}")
+    assert any("watch=" in warning for warning in warnings) == is_warned

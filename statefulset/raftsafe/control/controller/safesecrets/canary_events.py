@@ -1,8 +1,8 @@
 """Records the progress of canaries as Events.
 
-A secret may have no Kubernetes object, so the Events go to the first pod that tried the version. If there is no such
-pod, they refer to the secret's SafeSecret, whether or not that exists. The workloads that have tried the version get
-a copy.
+A secret may have no Kubernetes object, so the Events go to the first pod that tried the version, and that of an undo
+to the pod that has failed. If there is no such pod, they refer to the secret's SafeSecret, whether or not that exists.
+The workloads that have tried the version get a copy.
 
 A canary takes a *step* when a turn of its plan begins, and when it is paused, resumed, blocked, released or undone.
 
@@ -42,9 +42,15 @@ _MAX_WORKLOADS: Final = 10
 _PROGRESS: Final = "CanaryWave"
 
 
+def _pod_of(secret: str, canary: Canary) -> str:
+    """Return the pod that gets the Events, or "". The owner of a secret must learn of an undo, whoever's pod failed."""
+    is_foreign = canary.pod.partition("/")[0] != secret.partition("/")[0]
+    return "" if is_foreign and canary.state == "undone" else canary.pod
+
+
 def _subject(secret: str, canary: Canary) -> tuple[str, str]:
     """Return the namespace and name of the object that gets the Events: the first pod, or else the SafeSecret."""
-    namespace, _, name = (canary.pod or secret).partition("/")
+    namespace, _, name = (_pod_of(secret, canary) or secret).partition("/")
     return namespace, name
 
 
@@ -67,7 +73,7 @@ def event(secret: Secret, canary: Canary, uid: str, now: str) -> dict[str, Any]:
     """Return the Event for the canary's current step. `uid` is that of its subject, or "" if that does not exist."""
     namespace, name = _subject(secret.name, canary)
     trouble = _describe_step(secret, canary, namespace, name, uid)
-    api_version, kind = ("v1", "Pod") if canary.pod else (API_VERSION, KIND)
+    api_version, kind = ("v1", "Pod") if _pod_of(secret.name, canary) else (API_VERSION, KIND)
     metadata = {"name": event_name(secret.name, canary), "namespace": namespace}
     return event_schedule.event(trouble, now, api_version, kind) | {"metadata": metadata, "type": _event_type(canary)}
 
@@ -202,7 +208,7 @@ class CanaryEvents:
         """Create the Event for the canary's current step. A refusal is only logged."""
         namespace, name = _subject(secret.name, canary)
         try:
-            if canary.pod:
+            if _pod_of(secret.name, canary):
                 pods = self._api.items(
                     kube_paths.PODS.within(namespace), accept=NAMES_ONLY, fieldSelector=kube_paths.by_name(name)
                 )

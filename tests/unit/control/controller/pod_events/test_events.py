@@ -19,6 +19,7 @@ from raftsafe.kube.errors import UnavailableError
 from raftsafe.sidecar.wire.messages import Report
 
 from .....fakes.cluster import Refusal
+from ..leader import started
 
 LABELS = {"raftsafe.io/injected": "true"}
 
@@ -275,3 +276,28 @@ def test_a_failed_notification_check_is_an_event_only_once_the_application_has_s
     make_pod(api, "web", status={"phase": "Running", "conditions": [ready]})
     look(pod_events, clock)
     assert told(api) == {"CannotNotify": (1, f"the application cannot be notified when its secrets change: {problem}")}
+
+
+@pytest.mark.parametrize(
+    ("phase", "owner", "plan", "is_reported"),
+    [
+        ("Pending", "web", {}, False),
+        ("Pending", "other", {}, True),
+        ("Running", "web", {}, True),
+        ("Pending", "web", {"is_blocked": True}, True),
+        ("Pending", "web", {"released_ms": 1}, True),
+    ],
+)
+def test_pod_that_waits_for_a_canary_is_not_called_disconnected(
+    api, pod_events, clock, store, leader, phase, owner, plan, is_reported
+):
+    for value in ("b25l", "dHdv"):
+        store.change("PUT", "/v1/secrets/shop/db", {"fields": {"value": value}, "canary": True})
+    leader.plan(started(), **plan)
+    owners = [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": f"{owner}-abc", "controller": True}]
+    metadata = {"name": "new", "namespace": "shop", "labels": LABELS | {"pod-template-hash": "abc"}}
+    make_pod(api, "new", metadata=metadata | {"ownerReferences": owners})
+    api.cluster.patch(("", "pods", "shop", "new"), {"status": {"phase": phase}}, "status")
+    look(pod_events, clock)
+    look(pod_events, clock, LONG_DELAY_SECONDS)
+    assert ("SidecarNotConnected" in told(api)) == is_reported

@@ -12,9 +12,12 @@ from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 from raftsafe.sidecar.wire import names
 from raftsafe.sidecar.wire.messages import Report
 
+from ..leader import entry
+
 SECRET = "shop/db"
 SECRETS = [SECRET, *(f"shop/login-{number}" for number in range(4))]
 OTHER = "shop/other"
+KINDS = ["Deployment", "StatefulSet", "DaemonSet"]
 
 
 @pytest.fixture
@@ -24,10 +27,23 @@ def server(make_server):
 
 @pytest.fixture
 def start_control(api, store):
-    """Returns a function that starts a safe-control without any memory. Its clock stands still."""
+    """Returns a function that starts a safe-control without any memory. By default, its clock stands still."""
     api.cluster.rights += manifests.load(manifests.RESTARTS)
     moments = (f"2100-01-01T00:00:{second:02}Z" for second in range(60))
-    return lambda: Restarts(Api(in_cluster(*api.found)), store, {"shop", "bank"}, lambda: next(moments), lambda: 1000.0)
+    client = Api(in_cluster(*api.found))
+    return lambda clock=lambda: 1000.0: Restarts(client, store, {"shop", "bank"}, lambda: next(moments), clock)
+
+
+@pytest.fixture
+def put(store):
+    """Writes version 1 of SECRET, and returns a function that writes further ones."""
+
+    def write(value, **more):
+        secret = {"name": SECRET, "grants": ["shop/*"], "fields": {"value": value}, **more}
+        store.change("POST", "/v1/apply", {"secrets": [secret]})
+
+    write("b25l")
+    return write
 
 
 class Workload:
@@ -52,6 +68,24 @@ class Workload:
     @property
     def restarted(self):
         return self.cluster.get(self.key)["spec"]["template"]["metadata"]["annotations"].get(RESTARTED_AT)
+
+    @property
+    def generation(self):
+        return self.cluster.get(self.key)["metadata"]["generation"]
+
+    @property
+    def full_name(self):
+        return f"{self.namespace}/{self.kind}/{self.name}"
+
+    def order(self):
+        """The entry of a plan that restarts the workload as it is now."""
+        return entry(self.full_name, restart_generation=self.generation)
+
+    def set_restarted(self, moment):
+        self.cluster.patch(self.key, {"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: moment}}}}})
+
+    def release(self):
+        self.cluster.patch(self.key, {"spec": {"template": {"metadata": {"labels": {"release": "next"}}}}})
 
     def set_status(self, available):
         status = {"replicas": 2, "desiredNumberScheduled": 2, "updatedReplicas": 2, "updatedNumberScheduled": 2}

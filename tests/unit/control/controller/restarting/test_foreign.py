@@ -2,8 +2,7 @@
 
 import pytest
 
-from raftsafe.control.controller.restarting.foreign import ForeignSteps
-from raftsafe.node.store.canary import FirstPod
+from raftsafe.control.controller.restarting.foreign import ForeignUndos
 from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 from raftsafe.sidecar.wire import names
 from raftsafe.sidecar.wire.messages import Report
@@ -50,6 +49,7 @@ class Teams:
         before = self.web.restarted
         for number in range(2 if started else 0):
             self.web.report(number, self.version, started)
+        self.control.follow_plans(self.store.canaries())
         self.control.reconcile()
         return self.web.restarted != before
 
@@ -79,35 +79,32 @@ def test_rotations_and_rollbacks_skip_the_pause_only_for_a_named_secret(teams, s
     assert teams.change("POST", path, **body) == teams.is_named
 
 
-def test_canary_restarts_during_the_pause_only_for_a_named_secret(teams, admit, api):
+def test_canary_restarts_during_the_pause_only_for_a_named_secret(teams, leader, api):
     teams.put()
     assert teams.change("PATCH", fields={"host": "ZGI="})
     teams.try_version()
-    admit(1, account="bank/web")
+    leader.plan(teams.web.order())
     assert teams.restarts() == teams.is_named
     assert any("back-off" in event["message"] for event in api.cluster.list("", "events", "bank")) != teams.is_named
 
 
-def test_only_the_first_of_repeated_foreign_canaries_evicts_and_is_undone_at_once(teams, admit, api):
+def test_only_the_first_of_repeated_foreign_canaries_restarts_and_is_undone_at_once(teams, leader):
     teams.put()
-    evicted, removed = [], []
+    restarted, removed = [], []
     for _ in range(2):
         teams.try_version()
-        uid = api.cluster.get(("", "pods", "bank", "web-1"))["metadata"]["uid"]
-        admit(1, first_pods=(FirstPod("bank/Deployment/web", "bank/web", 0, evict="web-1", evict_uid=uid),))
-        teams.control.reconcile()
-        evicted.append(teams.web.pods() == ["web-0"])
+        leader.plan(teams.web.order())
+        restarted.append(teams.restarts())
         teams.web.create_pod(1, tried := teams.version)
         teams.write("POST", "/undo", why="again")
         teams.web.report(0, teams.version)
         teams.web.report(1, teams.version, started=tried)
-        teams.control.reconcile()
-        removed.append(teams.web.pods() == ["web-0"])
-    assert evicted == removed == [True, teams.is_named]
+        removed.append(teams.restarts())
+    assert restarted == removed == [True, teams.is_named]
 
 
-def test_steps_back_off_and_may_be_attempted_again():
-    steps = ForeignSteps()
-    admitted = [now for now in range(0, 500, 10) if steps.admit("web", "evict", f"pod-{now}", now)]
+def test_undos_back_off_and_may_be_attempted_again():
+    undos = ForeignUndos()
+    admitted = [now for now in range(0, 500, 10) if undos.admit("web", f"version {now}", now)]
     assert admitted == [0, 60, 180, 420]
-    assert steps.admit("web", "evict", "pod-420", 500) and steps.admit("web", "undo", 2, 500)
+    assert undos.admit("web", "version 420", 500) and undos.admit("other", "version 500", 500)

@@ -8,7 +8,7 @@ import pytest
 from raftsafe.control.controller.event_schedule import REPEAT_SECONDS
 from raftsafe.control.controller.pod_events.events import PodEvents
 from raftsafe.control.controller.restarting.pauses import MIN_PAUSE_SECONDS, RESET_AFTER_SECONDS
-from raftsafe.control.controller.restarting.plan import RESTARTED_AT
+from raftsafe.control.controller.restarting.plan import KUBECTL_RESTARTED_AT, RESTARTED_AT
 from raftsafe.control.controller.restarting.restarts import Restarts
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import in_cluster
@@ -171,13 +171,33 @@ def test_while_a_version_is_tried_its_only_pod_here_is_not_replaced(api, server,
     assert web.restarted == "moment-0"
 
 
-def test_workload_restarted_manually_is_not_restarted_again(api, server, restarts):
-    web = Workload(api, server)
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet"])
+def test_workload_restarted_manually_is_not_restarted_again(api, server, restarts, kind):
+    web = Workload(api, server, kind)
     web.pod("old", due=True)
-    template = {"metadata": {"annotations": {RESTARTED_AT: "by kubectl"}}}
-    api.cluster.patch(("apps", "deployments", "shop", "web"), {"spec": {"template": template}})
+    template = {"metadata": {"annotations": {KUBECTL_RESTARTED_AT: "by kubectl"}}}
+    api.cluster.patch(("apps", web.plural, "shop", "web"), {"spec": {"template": template}})
     restarts.reconcile()
-    assert web.restarted == "by kubectl"
+    assert web.restarted is None
+    web.pod("new", due=True)
+    restarts.reconcile()
+    assert web.restarted is not None
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet"])
+@pytest.mark.parametrize("revision", ["1", "2"])
+def test_release_that_replaces_the_outdated_pods_needs_no_restart(api, server, restarts, kind, revision):
+    web = Workload(api, server, kind)
+    web.pod("old", due=True)
+    key = "apps", web.plural, "shop", "web"
+    if kind == "Deployment":
+        for each, number in ((("apps", "replicasets", "shop", "web-0"), "1"), (key, revision)):
+            api.cluster.patch(each, {"metadata": {"annotations": {"deployment.kubernetes.io/revision": number}}})
+    else:
+        api.cluster.patch(("", "pods", "shop", "old"), {"metadata": {"labels": {"controller-revision-hash": "1"}}})
+        api.cluster.patch(key, {"status": {"updateRevision": revision}}, "status")
+    restarts.reconcile()
+    assert (web.restarted is None) == (revision == "2")
 
 
 def test_unserved_and_standalone_pods_are_not_restarted(api, server, restarts):

@@ -6,10 +6,12 @@ import time
 import pytest
 
 from raftsafe.control.controller.safesecrets.secrets import POLL_SECONDS
+from raftsafe.model.canaries import Way
 from raftsafe.node.store import commands
 from raftsafe.node.store.command_bytes import encode
 
 from ..applier_secret import KEY, NAME, conditions, declare, events, ready, reconciler
+from ..leader import started
 
 __all__ = ["reconciler"]  # fixtures
 
@@ -65,12 +67,12 @@ def test_condition_ends_with_the_wait_and_is_removed_with_the_applier(api, serve
     assert list(conditions(api)) == ["Ready"]
 
 
-def test_delivered_counts_only_the_pods_of_a_rotations_canary(api, server, store, reconciler, admit):
+def test_delivered_counts_only_the_pods_of_a_rotations_canary(api, server, store, reconciler, leader):
     declare(api, applier="", canary=True, grants=["payments/api"])
     reconciler.reconcile(NAME)
     reconciler.reconcile(NAME)
     store.change("POST", f"/v1/secrets/{NAME}/rotate", {})
-    admit(1, pod="payments/api-0")
+    leader.plan(started("payments/api-0", "payments/Deployment/api", way=Way.RELOAD))
     server.node.sidecars.add("api-0", {NAME: 2})
     server.node.sidecars.add("api-1", {NAME: 1})
     reconciler.reconcile(NAME)

@@ -125,13 +125,13 @@ def test_crash_without_a_settled_write_keeps_the_secret(git, when, spec, is_writ
 @pytest.mark.slow
 @pytest.mark.parametrize("is_from_0_8_0", [False, True])
 @pytest.mark.parametrize("outcome", ["running", "undone", "replaced", "passed"])
-def test_first_value_takes_a_secret_over_only_by_passing_its_canary(git, admit, outcome, is_from_0_8_0):
+def test_first_value_takes_a_secret_over_only_by_passing_its_canary(git, leader, outcome, is_from_0_8_0):
     git.put_by_hand()
     assert git.apply(canary=True).startswith("Canary")
     if is_from_0_8_0:
         git.cluster.patch(KEY, {"status": {"versionBefore": None}}, "status")
     if outcome == "passed":
-        admit(4)
+        leader.settle()
     elif outcome != "running":
         git.store.change("POST", "/v1/secrets/shop/db/undo")
         assert git.reconcile().startswith("CanaryUndone")
