@@ -5,12 +5,16 @@ from typing import Any
 from msgspec.structs import replace
 
 from raftsafe.model.canaries import Evidence, Step, Way
+from raftsafe.model.levels import Level
 from raftsafe.node.delivery import policy
+from raftsafe.node.store.levels import NEWEST
 from raftsafe.node.store.plan import Participant, Plan
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.verdict import Passed, Proof
 
 RELEASED_MS = 7
+BOTH_FORMS = (Level.PLANS - 1, NEWEST)
+"""The storage levels at which a plan is kept in the older columns, and in its own."""
 
 
 def participant(workload: str = "payments/Deployment/api", **more: Any) -> Participant:

@@ -310,7 +310,8 @@ def undo(
         tried = replace(tried, verdict=verdict)
     history = trim_history((*older, tried), limits)
     # Only the time of a release stays, which tells users that any pod may have had the version.
-    remnant = canary.stored_plan and Plan(released_ms=canary.stored_plan.released_ms)
+    plan = canary.plan if level >= Level.PLANS else None
+    remnant = None if plan is None else Plan(released_ms=plan.released_ms)
     ended = replace(canary, rotation=None, first_pods=(), last=(), unchecked=(), stored_plan=remnant)
     rotation = canary.rotation
     # A canary that began below level CHANGE_RULES does not record its contents, so compare the rotations.

@@ -186,6 +186,7 @@ class Site:
             cluster="test",
             stale=lambda: self.is_stale,
             store=lambda: self.store,
+            gate=limits.pop("gate", None),
             limits=Limits(**(times | limits)),
         )
 

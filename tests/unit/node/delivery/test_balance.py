@@ -113,7 +113,7 @@ def test_an_init_container_is_not_moved(world, idle):
     assert not may_move(init, world.source.get)
 
 
-def test_a_sidecar_stays_during_a_canary_of_its_secret_even_outside_the_wave(world, idle):
+def test_a_sidecar_stays_during_a_canary_of_its_secret_even_if_it_is_no_first_pod(world, idle):
     world.source.put("shop/other", b"one", grants=("shop/worker",))
     world.source.tried("shop/other", b"two", "shop/another-pod")
     world.run()

@@ -7,11 +7,13 @@ import pytest
 from msgspec.structs import replace
 
 from raftsafe.model.attributes import NONE
-from raftsafe.node.canaries.recipients import find_trial_pods
+from raftsafe.node.canaries import report
 from raftsafe.node.delivery.receipts import Receipt
-from raftsafe.node.delivery.rollout import ASSUME_HEALTHY_AFTER_MS, SHUTDOWN_GRACE_MS, standing_of
+from raftsafe.node.delivery.rollout import ASSUME_HEALTHY_AFTER_MS, SHUTDOWN_GRACE_MS, canary_receipts, standing_of
 from raftsafe.node.store.canary import Canary
 from raftsafe.sidecar.wire import messages as m
+
+from ....fakes.plans import plan_of, released
 
 NOW = 1_000_000
 REFUSED = "POST http://127.0.0.1/reload: connection refused"
@@ -29,7 +31,7 @@ def test_only_canary_pods_get_the_new_version(world: Any) -> None:
     assert world.said(world.take(back)) == [("shop/db", 2), "FULL"]
     assert world.hub.counters["ahead"] == 0
     record = world.source.get("shop/db")
-    world.source.put("shop/db", trying=replace(record.trying, third=9))
+    world.source.put("shop/db", trying=replace(record.trying, stored_plan=released(record.trying.plan)))
     assert world.said(world.take(second)) == [("shop/db", 2), "SYNC"]
 
 
@@ -70,7 +72,7 @@ def test_undecryptable_version_does_not_block_retries_of_the_other(world: Any) -
 @pytest.fixture
 def record(make_record: Any) -> Any:
     """Version 2 of shop/db is tried by shop/a since index 12."""
-    canary = Canary(2, 1, NONE, 11, 0, pods=(("shop/a", 12),))
+    canary = Canary(2, 1, NONE, 12, 0, stored_plan=plan_of("shop/a"))
     old = make_record("shop/db", version=1, grants=("shop/web",))
     return dataclasses.replace(old, version=2, index=12, trying=canary, older=old)
 
@@ -91,7 +93,7 @@ def test_pod_is_up_to_date_when_it_has_the_version_meant_for_it(record: Any) -> 
     [
         ({"report": m.Report(told=12)}, True, ""),
         ({"report": m.Report(told=11)}, None, ""),
-        ({"report": m.Report(told=11), "index": 11}, True, ""),  # it had the version before its wave was widened
+        ({"report": m.Report(told=11), "index": 11}, True, ""),  # its files have that index too
         ({"report": m.Report(told=12, notify=REFUSED, unwell=REFUSED)}, None, ""),  # it may be shutting down
         (
             {"report": m.Report(told=12, notify=REFUSED, unwell=REFUSED), "at_ms": NOW - SHUTDOWN_GRACE_MS},
@@ -142,10 +144,9 @@ def test_health_from_before_the_version_arrived_does_not_count(world: Any, obsta
 
     def health(told: int, index: int = arrived) -> tuple[bool | None, bool]:
         world.hub.record_receipt(number, m.Receipt(index, placed, "", NOW, m.Report(told=told)), NOW)
-        record, receipt = world.source.get("shop/db"), dataclasses.replace(world.receipts()[0], pod_uid="uid")
-        return standing_of(record, receipt, NOW, False, index).well, find_trial_pods(record, [receipt], NOW).recipients[
-            0
-        ].confirmed
+        record, receipt = world.source.get("shop/db"), dataclasses.replace(world.receipts()[0], pod_uid="uid-a")
+        [(_, sidecar)] = report.describe(record, [receipt], NOW)
+        return standing_of(record, receipt, NOW, False, index).well, report.Fact.UNCONFIRMED not in sidecar.facts
 
     assert health(told=checked) == (None, False)
     assert health(told=arrived) == (True, True)
@@ -160,119 +161,12 @@ async def test_connected_pods_are_counted_once(site: Any, eventually: Any) -> No
     await eventually(lambda: site.server.stats()["subscribers"] == 4)
     clients[2].close()
     await eventually(lambda: site.server.stats()["subscribers"] == 3)
-    assert [one.pod for one in await site.server.connected(site.source.get("shop/db"))] == ["a"]
-
-
-@pytest.mark.parametrize("how", [{"pinned": frozenset({"shop/db"})}, {"pinned": frozenset("*")}, {"mode": "init"}])
-def test_pinned_pod_gets_the_version_after_the_canary(world: Any, how: dict[str, Any]) -> None:
-    world.source.put("shop/db", b"1", grants=("shop/web",))
-    world.source.tried("shop/db", b"2", "shop/a")
-    world.source.put("shop/db", trying=replace(world.source.get("shop/db").trying, third=9))
-    once, other = world.join(pod="a", **how), world.join(pod="b", pinned=frozenset({"shop/other"}))
-    assert world.said(world.take(once)) == [("shop/db", 1), "FULL"]
-    assert world.said(world.take(other)) == [("shop/db", 2), "FULL"]
-    world.source.put("shop/db", trying=None)
-    assert world.said(world.take(once)) == [("shop/db", 2), "SYNC"]
-
-
-async def test_first_canary_pod_is_listed_after_losing_its_grant(site: Any, eventually: Any) -> None:
-    site.put("shop/db", b"1", grants=("shop/other",))
-    site.source.tried("shop/db", b"2", "shop/a")
-    await site.join("shop/web/a")
-    await eventually(lambda: site.server.stats()["subscribers"] == 1)
-    assert [(one.pod, one.counts) for one in await site.server.connected(site.source.get("shop/db"))] == [("a", False)]
-
-
-RESTARTS: dict[str, Any] = {"pinned": frozenset("*"), "tries_at_startup": True, "is_new": True}
-
-
-def admit_account(world: Any) -> None:
-    world.source.tried("shop/db", b"2")
-    world.source.put("shop/db", trying=replace(world.source.get("shop/db").trying, accounts=(("shop/web", 9),)))
-
-
-@pytest.mark.parametrize(
-    ("account", "hello", "version"),
-    [
-        ("shop/web", {}, 2),
-        ("shop/web", {"mode": "init", "pinned": frozenset()}, 2),
-        ("shop/web", {"named": frozenset({"shop/db"})}, 2),
-        ("shop/web", {"named": frozenset({"shop/other"})}, 1),
-        ("shop/web", {"tries_at_startup": False}, 1),
-        ("shop/web", {"is_new": False}, 1),
-        ("shop/api", {}, 1),
-    ],
-)
-def test_only_a_new_pod_of_the_admitted_account_starts_on_trial(
-    world: Any, account: str, hello: dict[str, Any], version: int
-) -> None:
-    world.source.put("shop/db", b"1", grants=("shop/*",))
-    admit_account(world)
-    assert ("shop/db", version) in world.said(world.take(world.join(account, **RESTARTS | hello)))
-
-
-def test_running_pod_gets_no_version_on_trial_even_if_it_started_without_the_secret(world: Any) -> None:
-    world.source.put("shop/db", b"1", grants=("shop/api",))
-    running = world.join(**RESTARTS)
-    assert world.said(world.take(running)) == ["FULL"]
-    admit_account(world)
-    world.source.put("shop/db", grants=("shop/web",))
-    assert world.said(world.take(running)) == [("shop/db", 1), "SYNC"]
-
-
-def test_pod_that_started_on_trial_is_in_the_canary_after_it_reconnects(world: Any) -> None:
-    world.source.put("shop/db", b"1", grants=("shop/web",))
-    admit_account(world)
-    number = world.join(**RESTARTS | {"is_new": False, "have": {"shop/db": 2}})
-    assert world.said(world.take(number)) == ["FULL"]
-    world.hub.record_receipt(number, m.Receipt(9, {"shop/db": 2}, "", NOW, m.Report(told=9, started={})), NOW)
-    standing = standing_of(world.source.get("shop/db"), world.receipts()[0], NOW, False, 9)
-    assert (standing.started_on_trial, standing.in_canary, standing.in_use, standing.reason) == (True, True, 2, "")
-    assert standing.well is None, "only Kubernetes knows whether its application has started"
-
-
-def report_started_with(world: Any, number: int, version: int) -> None:
-    """Send the receipt of a sidecar that has lost the file."""
-    world.hub.record_receipt(number, m.Receipt(9, {}, "", NOW, m.Report(told=9, started={"shop/db": version})), NOW)
-
-
-@pytest.mark.parametrize("want", [frozenset(), frozenset({"shop/db"})])
-@pytest.mark.parametrize(
-    ("withdrawal", "reversal"),
-    [({"grants": ()}, {"grants": ("shop/web",)}), ({"deleted": True}, {"deleted": False})],
-)
-def test_pod_that_started_on_trial_gets_that_version_back_after_a_removal(
-    world: Any, withdrawal: dict[str, Any], reversal: dict[str, Any], want: frozenset[str]
-) -> None:
-    world.source.put("shop/db", b"1", grants=("shop/web",))
-    admit_account(world)
-    number = world.join(**RESTARTS, want=want)
-    assert ("shop/db", 2) in world.said(world.take(number))
-    world.source.put("shop/db", **withdrawal)
-    world.take(number)
-    report_started_with(world, number, 2)
-    assert world.take(number) == []
-    world.source.put("shop/db", **reversal)
-    assert world.said(world.take(number)) == [("shop/db", 2), "SYNC"]
-
-
-@pytest.mark.parametrize(
-    ("account", "started", "expected"),
-    [("shop/web", 2, [("shop/db", 2), "SYNC"]), ("shop/web", 1, []), ("shop/api", 2, [])],
-)
-def test_pod_that_reconnects_without_the_file_gets_the_version_on_trial_only_if_it_started_with_it(
-    world: Any, account: str, started: int, expected: list[Any]
-) -> None:
-    world.source.put("shop/db", b"1", grants=("shop/*",))
-    admit_account(world)
-    number = world.join(account, **RESTARTS | {"is_new": False})
-    assert world.said(world.take(number)) == [("shop/db", 1), "FULL"]
-    for sent in (expected, []):
-        report_started_with(world, number, started)
-        assert world.said(world.take(number)) == sent
+    record = site.source.tried("shop/db", b"2")
+    reported = report.build(record, report.describe(record, await canary_receipts(site.world.hub, record), NOW))
+    assert report.merge([reported]).keys() == {report.digest("uid-a")}
 
 
 def test_held_pod_is_not_healthy_although_it_has_confirmed_its_files(record: Any) -> None:
     """It confirms them when it asks for a restart, which a change of another secret can cause."""
-    report = m.Report(told=12, held="verify has not answered yet")
-    assert standing(record, "a", 2, verifies=True, report=report).well is None
+    said = m.Report(told=12, held="verify has not answered yet")
+    assert standing(record, "a", 2, verifies=True, report=said).well is None

@@ -114,13 +114,3 @@ async def test_applier_never_starts_from_a_node_that_is_not_up_to_date():
         node.time += 60
     node.current = True
     assert await node.serves()
-
-
-@pytest.mark.parametrize(("decided_after", "seconds"), [(0, 0), (3, 3), (99, 29)])
-async def test_new_pod_waits_until_a_canary_has_chosen_but_not_for_long(monkeypatch, decided_after, seconds):
-    monkeypatch.setattr("raftsafe.node.delivery.first_set._ADMISSION_POLL_SECONDS", 0)
-    node = Node()
-    node.current = True
-    node._first_set = FirstSet(node.confirm, lambda: False, node, awaits_first_pod=lambda *_: node.time < decided_after)
-    assert await node.serves("web-2") and await node.serves("web-3", tries_at_startup=True, index=5)
-    assert await node.seconds_until_served(1, tries_at_startup=True) == seconds

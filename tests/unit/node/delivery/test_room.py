@@ -6,6 +6,7 @@ import pytest
 
 from raftsafe.model.attributes import NONE
 from raftsafe.node.canaries import report
+from raftsafe.node.canaries.report import Fact
 from raftsafe.node.delivery import rollout, volume_planner
 from raftsafe.node.delivery.explain import Explainer
 from raftsafe.sidecar.wire import messages as m
@@ -111,19 +112,19 @@ def test_undecryptable_foreign_secret_does_not_delay_others(world):
     assert world.said(world.take(join(world))) == [("shop/db", 1), ("Denied", "lab/a", "sealed"), "FULL"]
 
 
+def reported(world, record, number):
+    """Return what a node tells the leader about a pod."""
+    [(_, sidecar)] = report.describe(record, world.hub.receipts_of([number]), 1)
+    return sidecar
+
+
 def test_a_pod_that_left_a_secret_out_is_explained_and_tries_no_canary(world, four):
     for name in "abcde":
         world.source.put(f"lab/{name}", b"1", grants=ALL)
     crowded, naming = join(world, pod="crowded"), join(world, pod="naming", want=["lab/e"])
     record = world.source.tried("lab/e", b"2", "shop/crowded")
     world.run()
-    standings = [rollout.standing_of(record, one, 0, False, 0) for one in world.hub.receipts_of([crowded, naming])]
-    found = report.build_report(record, standings)
-    assert (found.pod_count, found.waiting_count, [(one.pod, one.kind) for one in found.departures]) == (
-        1,
-        0,
-        [("shop/crowded", report.DepartureKind.UNABLE)],
-    )
+    assert [Fact.UNUSED in reported(world, record, pod).facts for pod in (crowded, naming)] == [True, False]
     explainer = Explainer(world.source, world.hub, SimpleNamespace(wall_ms=lambda: 0))
     verdict = explainer.explain_secret("shop", "web", "lab/e")
     assert (verdict.allowed, verdict.code, verdict.pods, verdict.left_out) == (False, "left_out", 2, 1)
@@ -141,7 +142,7 @@ def test_a_pod_whose_file_omits_a_secret_does_not_count_as_having_it(world):
     assert (standing.reason, standing.counts, standing.well) == ("left_out", False, None)
 
 
-@pytest.mark.parametrize(("held_last", "how"), [(1, report.DepartureKind.FAILED), (0, report.DepartureKind.UNABLE)])
+@pytest.mark.parametrize(("held_last", "how"), [(1, Fact.UNUSABLE), (0, Fact.UNUSED)])
 def test_a_version_that_drops_out_of_a_file_fails_its_canary(world, held_last, how):
     world.source.put("lab/a", b"1", grants=ALL)
     own = world.source.put("shop/db", b"1", grants=ALL)
@@ -151,9 +152,9 @@ def test_a_version_that_drops_out_of_a_file_fails_its_canary(world, held_last, h
     said = m.Report(told=9, omitted={"lab/a": held_last})
     world.hub.record_receipt(number, m.Receipt(9, {"lab/a": 2, "shop/db": 1}, "", 1, said), 1)
     [receipt] = world.hub.receipts_of([number])
-    found = report.build_report(record, [rollout.standing_of(record, receipt, 1, False, 9)])
-    assert ("shop/web: it had the previous version" in found.failure_message) == (how == report.DepartureKind.FAILED)
-    assert [one.kind for one in report.departures(record, [receipt.departed(2, left=True)])] == [how]
+    found = reported(world, record, number)
+    assert found.facts & (Fact.UNUSABLE | Fact.UNUSED) == how
+    assert found.error.startswith("it had the previous version") == (how == Fact.UNUSABLE)
     assert rollout.standing_of(own, receipt, 1, False, 9).well
 
 
@@ -164,8 +165,7 @@ def test_a_version_that_has_no_room_fails_its_canary_and_other_pods_keep_theirs(
     world.source.tried("lab/a", b"large", "shop/first")
     record = world.source.put("lab/a", fields=(("value", 1 << 17),))
     assert (held(world, first), held(world, other)) == (set(), {"lab/a"})
-    standings = [rollout.standing_of(record, one, 0, False, 0) for one in world.hub.receipts_of([first, other])]
-    assert report.build_report(record, standings).failure_message.startswith("shop/first: it had the previous version")
+    assert [Fact.UNUSABLE in reported(world, record, pod).facts for pod in (first, other)] == [True, False]
 
 
 def test_new_foreign_secrets_follow_the_full_set_of_a_pod_with_the_files_of_another_store(world):

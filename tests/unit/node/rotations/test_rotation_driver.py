@@ -21,6 +21,7 @@ from raftsafe.node.store.levels import RELEASES
 from raftsafe.node.store.rotation import Rotation
 from raftsafe.node.writes.generated.steps import next_step
 
+from ....fakes.plans import passed
 from .world import NAME, NODES, World
 
 DAY = 86_400
@@ -98,7 +99,7 @@ async def test_an_init_pod_that_started_during_the_canary_holds_the_step(world):
     world.exists("once", init=True)
     world.listed["once"]["metadata"]["creationTimestamp"] = "2027-01-15T08:01:00Z"
     world.time += 120
-    world.do(c.Admit(**world.origin(), name=NAME, index=world.record.index, wave=4))
+    world.do(c.Settle(**world.origin(), name=NAME, index=world.record.index, verdict=passed()))
     assert ((await world.run()).waiting, world.record.version) == ((("shop/once", "needs_restart"),), 2)
 
 

@@ -180,4 +180,4 @@ class ApplierWorld(World):
         hub.record_receipt(number, m.Receipt(self.store.index, placed, "", 1, said), self.wall_ms())
 
     def version_of(self, account):
-        return policy.version_for(self.record, "shop", account, "a-pod", False, self.wall_ms()).version
+        return policy.version_for(self.record, "shop", account, self.wall_ms(), on_trial=False).version

@@ -9,12 +9,14 @@ from msgspec.structs import replace
 from raftsafe.model.errors import Fatal, Rejected, Retry
 from raftsafe.model.levels import Level
 from raftsafe.node.store import commands as c
-from raftsafe.node.store.canary import MAX_PODS, POD_NUMBERS, Canary, admission_index, pod_number
+from raftsafe.node.store.canary import MAX_PODS, POD_NUMBERS, Canary
 from raftsafe.node.store.columns import columns
 from raftsafe.node.store.command_bytes import decode, encode
 from raftsafe.node.store.levels import NEWEST, RELEASES
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
+
+from ....fakes.plans import BOTH_FORMS, plan_of, released, version_in
 
 NAME = "a/b"
 
@@ -35,39 +37,44 @@ def record(log: Any) -> Record:
 
 
 def admit(log: Any, wave: int, **more: Any) -> dict[str, Any]:
+    """Apply a step that the leader of 0.11.0 or earlier has written to the log."""
     answer: dict[str, Any] = log.do(log.make(c.Admit, index=record(log).index, wave=wave, **more))
     return answer
 
 
 def has(log: Any, pod: str) -> bytes:
-    """What a pod gets, by the one rule."""
-    now = record(log)
-    inside = now.trying is None or admission_index(NAME, now.trying, pod)
-    return now.sealed if inside else now.former().sealed
+    return version_in(record(log), pod).sealed
 
 
-def test_version_on_trial_reaches_pods_wave_by_wave(tried: Any) -> None:
-    pods = [f"a/web-{number}" for number in range(400)]
+@pytest.mark.parametrize("store_level", BOTH_FORMS)
+def test_version_on_trial_reaches_the_first_pods_and_then_all(tried: Any) -> None:
+    pods = [f"a/web-{number}" for number in range(9)]
     assert {has(tried, pod) for pod in pods} == {b"one"}
-    assert admit(tried, 1, pod=pods[0])["ok"]
+    tried.version(tried.advancement(plan_of(pods[0])))
     assert [pod for pod in pods if has(tried, pod) == b"two"] == pods[:1]
-    assert admit(tried, 2, bound=POD_NUMBERS // 4)["ok"]
-    second = {pod for pod in pods if has(tried, pod) == b"two"}
-    assert pods[0] in second and 60 < len(second) < 140
-    assert admit(tried, 3)["ok"] and {has(tried, pod) for pod in pods} == {b"two"}
+    tried.version(tried.advancement(released(plan_of(pods[0]))))
+    assert {has(tried, pod) for pod in pods} == {b"two"}
     assert record(tried).trying is not None, "they have it, and nobody knows yet how they are"
+    assert tried.do(tried.settlement())["in_progress"] == {"canary": "finished"}
+    assert record(tried).canary is None and record(tried).version == 2
+
+
+def test_waves_of_an_old_log_are_replayed(tried: Any) -> None:
+    first = admit(tried, 1, pod="a/web-0")["index"]
+    second = admit(tried, 2, bound=POD_NUMBERS // 4)["index"]
+    third = admit(tried, 3)["index"]
+    canary = record(tried).trying
+    assert (canary.pods, canary.second, canary.third) == ((("a/web-0", first),), second, third)
+    assert canary.bound == POD_NUMBERS // 4
     assert admit(tried, 4)["ok"] and record(tried).canary is None and record(tried).version == 2
 
 
-def test_admission_index_is_that_of_the_pods_own_wave(tried: Any) -> None:
-    first = admit(tried, 1, pod="a/web-0")["index"]
-    second = admit(tried, 2, bound=POD_NUMBERS)["index"]
-    third = admit(tried, 3)["index"]
+@pytest.mark.parametrize("store_level", BOTH_FORMS)
+def test_join_in_an_old_log_is_replayed(tried: Any) -> None:
+    admit(tried, 1, pod="a/web-0")
+    assert tried.do(tried.put(sealed=b"three", canary=True, purpose="join"))["in_progress"] == {"canary": "joined"}
     canary = record(tried).trying
-    assert canary is not None
-    assert admission_index(NAME, canary, "a/web-0") == first and admission_index(NAME, canary, "a/web-1") == second
-    assert admission_index(NAME, replace(canary, bound=0), "a/web-1") == third
-    assert admission_index(NAME, replace(canary, index=99), "a/web-0") == 99, "a later value has to arrive there too"
+    assert (canary.version, canary.before, canary.named_pods) == (3, 1, ["a/web-0"])
 
 
 def test_pods_outside_the_canary_keep_the_settled_version(tried: Any) -> None:
@@ -111,16 +118,35 @@ def test_change_for_all_pods_ends_the_canary(tried: Any, kind: str) -> None:
     assert record(tried).canary is None and record(tried).version == 3
 
 
-@pytest.mark.parametrize(("store_level", "after_last_wave"), [(Level.CANARIES, b"three"), (NEWEST, b"one")])
-def test_second_canary_keeps_the_settled_version(tried: Any, after_last_wave: bytes) -> None:
+@pytest.mark.parametrize(("store_level", "after_last_wave"), [(Level.CANARIES, b"three"), (Level.PLANS - 1, b"one")])
+def test_second_canary_of_an_old_log_takes_over_the_first_pod(tried: Any, after_last_wave: bytes) -> None:
     admit(tried, 1, pod="a/web-0")
     tried.do(tried.put(sealed=b"three", canary=True))
-    assert (has(tried, "a/web-0"), has(tried, "a/web-1")) == (b"three", b"one")
+    assert record(tried).trying.named_pods == ["a/web-0"] and record(tried).former().sealed == b"one"
     assert record(tried).version == 3 and record(tried).former().attributes.expires_ms == 9000
     admit(tried, 3)
     tried.do(tried.put(sealed=b"four", canary=True))
     # From Level.MARKS, a canary that is replaced in its last wave is undone. Before, it counted as passed.
-    assert {has(tried, f"a/web-{pod}") for pod in range(9)} == {after_last_wave}
+    assert record(tried).former().sealed == after_last_wave
+
+
+@pytest.mark.parametrize("store_level", BOTH_FORMS)
+def test_second_canary_first_undoes_a_version_that_a_pod_may_have(tried: Any) -> None:
+    assert tried.version(tried.put(sealed=b"three", canary=True)) == 3
+    tried.do(tried.advancement(plan_of("a/web-0")))
+    assert tried.version(tried.put(sealed=b"four", canary=True)) == 5
+    former = record(tried).former()
+    assert (former.version, former.sealed, former.attributes.expires_ms) == (4, b"one", 9000)
+    assert record(tried).trying.plan is None and has(tried, "a/web-0") == b"one"
+
+
+def test_second_canary_also_undoes_one_that_has_continued_with_an_edit(tried: Any) -> None:
+    tried.do(tried.advancement(plan_of("a/web-0")))
+    put = tried.put(sealed=b"three", canary=True, purpose="continue")
+    tried.do(c.Batch(expect=((NAME, record(tried).index),), changes=(put,), rid=put.rid, t=put.t, actor=put.actor))
+    assert record(tried).trying.plan is None
+    assert tried.version(tried.put(sealed=b"four", canary=True)) == 5
+    assert record(tried).former().version == 4, "the pod with version 2 accepts no older one"
 
 
 def test_settled_version_is_kept_beyond_the_history_limit(make_log: Any) -> None:
@@ -135,10 +161,11 @@ def test_settled_version_is_kept_beyond_the_history_limit(make_log: Any) -> None
 
 
 def test_canary_continues_after_delete_and_undelete(tried: Any) -> None:
-    admit(tried, 1, pod="a/web-0")
+    tried.do(tried.advancement(plan_of("a/web-0")))
     before = record(tried).canary
     tried.do(tried.make(c.Delete))
     assert admit(tried, 3)["code"] == "deleted"
+    assert tried.code(tried.advancement(released(before.plan))) == tried.code(tried.settlement()) == "deleted"
     tried.do(tried.make(c.Undelete))
     assert record(tried).canary == before
     tried.do(tried.make(c.Purge))
@@ -154,7 +181,7 @@ def test_window_patch_applies_inside_and_outside_the_canary(tried: Any) -> None:
 
 
 def test_reencryption_leaves_the_canary_unchanged(tried: Any) -> None:
-    admit(tried, 1, pod="a/web-0")
+    tried.do(tried.advancement(plan_of("a/web-0")))
     tried.do(tried.key(2))
     values = ((NAME, 1, b"w" * 16, b"x", b"one anew"), (NAME, 2, b"w" * 16, b"y", b"two anew"))
     before = record(tried).canary
@@ -170,6 +197,13 @@ def test_decision_about_an_outdated_state_is_refused(tried: Any) -> None:
     admit(tried, 3)
     assert tried.code(tried.make(c.Admit, index=record(tried).index, wave=2, bound=5)) == "conflict"
     assert tried.code(tried.make(c.Undo, if_version=1)) == "conflict"
+
+
+@pytest.mark.parametrize("store_level", BOTH_FORMS)
+def test_plan_or_verdict_about_an_outdated_state_is_refused(tried: Any) -> None:
+    stale = [tried.advancement(plan_of("a/web-1")), tried.settlement()]
+    tried.do(tried.advancement(plan_of("a/web-0")))
+    assert [tried.code(command) for command in stale] == ["conflict", "conflict"]
 
 
 def test_admissions_by_name_are_limited(tried: Any) -> None:
@@ -248,15 +282,6 @@ def test_invalid_canary_command_cannot_be_encoded(log: Any, kind: Any, more: dic
         encode(log.put(**more) if kind is c.Put else log.make(kind, **more), 5)
 
 
-def test_next_canary_orders_the_pods_differently(tried: Any) -> None:
-    canary = record(tried).trying
-    assert canary is not None
-    numbers = [
-        [pod_number(NAME, each, f"a/web-{pod}") for pod in range(50)] for each in (canary, replace(canary, before=9))
-    ]
-    assert numbers[0].index(min(numbers[0])) != numbers[1].index(min(numbers[1]))
-
-
 @pytest.mark.parametrize("undone", [False, True])
 @pytest.mark.level(Level.CANARIES)
 def test_level_4_undo_falls_back_to_a_deleted_value_like_old_nodes(tried: Any, undone: bool) -> None:
@@ -265,4 +290,4 @@ def test_level_4_undo_falls_back_to_a_deleted_value_like_old_nodes(tried: Any, u
         tried.do(tried.make(c.Undo))
     tried.do(tried.make(c.Delete))
     tried.do(tried.put(sealed=b"two", canary=True))
-    assert has(tried, "a/web-1") == b"one"
+    assert record(tried).former().sealed == b"one"

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 from raftsafe.model.attributes import NONE
 from raftsafe.model.errors import Fatal, Retry
 from raftsafe.model.levels import Level
-from raftsafe.node.api import views
+from raftsafe.node.api import canary_views
 from raftsafe.node.store import commands as c
-from raftsafe.node.store.canary import OVER, WAVES
+from raftsafe.node.store.canary import OVER, Wave
 from raftsafe.node.store.command_bytes import decode, encode
 from raftsafe.node.store.levels import NEWEST
 from raftsafe.node.store.records import Access
@@ -49,7 +49,7 @@ def test_a_canary_on_a_deleted_secret_has_no_fallback(tried, undone):
         tried.do(tried.make(c.Undo))
     tried.do(tried.make(c.Delete))
     tried.do(tried.put(sealed=b"three", canary=True))
-    assert record(tried).former().deleted and views.canary(record(tried)).absent
+    assert record(tried).former().deleted and canary_views.canary(record(tried)).absent
     assert record(tried).trying.pods == ()
     assert tried.do(tried.make(c.Undo))["deleted"] and record(tried).deleted
     tried.do(tried.put(sealed=b"three", canary=True))
@@ -57,7 +57,7 @@ def test_a_canary_on_a_deleted_secret_has_no_fallback(tried, undone):
 
 
 def test_canary_during_the_last_wave_of_another_falls_back_to_the_settled_version(tried):
-    admit(tried, WAVES)
+    admit(tried, Wave.ALL_PODS)
     assert tried.version(tried.put(sealed=b"three", canary=True)) == 4
     former = record(tried).former()
     assert (former.version, former.sealed, former.attributes.expires_ms) == (3, b"one", 9000), (
@@ -84,7 +84,7 @@ def test_patch_cannot_end_the_settled_window_before_it_begins(tried):
 
 def test_canary_waves_do_not_count_as_edits(tried):
     edited = record(tried).index
-    for wave in (WAVES, OVER):
+    for wave in (Wave.ALL_PODS, OVER):
         admit(tried, wave)
         assert record(tried).edited == edited < record(tried).index
     assert tried.do(tried.make(c.Grant, grants=("a/x",)))["index"] == record(tried).edited
