@@ -174,6 +174,13 @@ spec:
           annotations:
             summary: The canaries of {{ $value }} secrets in the store in {{ $labels.namespace }} were undone. Pods have the previous values.
             remedy: Keep the previous values valid at their providers. Find the secrets with safe list, and read the cause with safe get NAME. Then write a corrected value, or run safe rollback NAME.
+        - alert: RaftsafeCanaryBlocked
+          expr: max by (namespace) (raftsafe_canaries_blocked) > 0
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: The canaries of {{ $value }} secrets in the store in {{ $labels.namespace }} are blocked. Pods keep the previous values.
+            remedy: Keep the previous values valid at their providers. Find the secrets with safe list, and the obstacle with safe rollout status NAME. Remove the obstacle, or run safe rollout promote NAME or safe rollout undo NAME.
         - alert: RaftsafeRotationFailed
           expr: max by (namespace) (raftsafe_rotations{state="failed"}) > 0
           labels: {severity: warning}

@@ -108,10 +108,10 @@ data:
          "fieldConfig": {"defaults": {"unit": "short", "min": 0, "custom": {"lineWidth": 2, "fillOpacity": 8}}, "overrides": []},
          "options": {"legend": {"displayMode": "list", "placement": "bottom"}, "tooltip": {"mode": "multi"}},
          "targets": [{"refId": "A", "expr": "sum(rate(raftsafe_write_seconds_count{namespace=\"$namespace\"}[$__rate_interval]))", "legendFormat": "writes", "datasource": {"type": "prometheus", "uid": "${datasource}"}}]},
-        {"id": 20, "type": "timeseries", "title": "Canaries", "description": "A paused canary also counts as running. It waits for `safe rollout resume`. One that stays with its first pods is usually blocked, and waits for `safe rollout promote` or `undo`. `safe doctor` names both.", "gridPos": {"x": 18, "y": 23, "w": 6, "h": 8},
+        {"id": 20, "type": "timeseries", "title": "Canaries", "description": "A paused or blocked canary also counts as running. A paused one waits for `safe rollout resume`, and a blocked one for `safe rollout promote` or `undo`. `safe doctor` names both.", "gridPos": {"x": 18, "y": 23, "w": 6, "h": 8},
          "datasource": {"type": "prometheus", "uid": "${datasource}"},
          "fieldConfig": {"defaults": {"unit": "short", "min": 0, "custom": {"lineWidth": 2, "fillOpacity": 8}}, "overrides": []},
          "options": {"legend": {"displayMode": "list", "placement": "bottom"}, "tooltip": {"mode": "multi"}},
-         "targets": [{"refId": "A", "expr": "max by (state) (raftsafe_canaries{namespace=\"$namespace\"})", "legendFormat": "{{state}}", "datasource": {"type": "prometheus", "uid": "${datasource}"}}, {"refId": "B", "expr": "max(raftsafe_canaries_paused{namespace=\"$namespace\"})", "legendFormat": "paused", "datasource": {"type": "prometheus", "uid": "${datasource}"}}, {"refId": "C", "expr": "max(raftsafe_canary_waves{namespace=\"$namespace\", wave=\"1\"})", "legendFormat": "with first pods", "datasource": {"type": "prometheus", "uid": "${datasource}"}}]}
+         "targets": [{"refId": "A", "expr": "max by (state) (raftsafe_canaries{namespace=\"$namespace\"})", "legendFormat": "{{state}}", "datasource": {"type": "prometheus", "uid": "${datasource}"}}, {"refId": "B", "expr": "max(raftsafe_canaries_paused{namespace=\"$namespace\"})", "legendFormat": "paused", "datasource": {"type": "prometheus", "uid": "${datasource}"}}, {"refId": "C", "expr": "max(raftsafe_canaries_blocked{namespace=\"$namespace\"})", "legendFormat": "blocked", "datasource": {"type": "prometheus", "uid": "${datasource}"}}]}
       ]
     }

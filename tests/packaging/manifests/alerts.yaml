@@ -32,6 +32,7 @@ tests:
       - {series: 'raftsafe_audit_dropped_total{namespace="raftsafe", pod="safe-0", to="file"}', values: '0x400'}
       - {series: 'raftsafe_canaries{namespace="raftsafe", pod="safe-0", state="running"}', values: '1x400'}
       - {series: 'raftsafe_canaries{namespace="raftsafe", pod="safe-0", state="undone"}', values: '0x400'}
+      - {series: 'raftsafe_canaries_blocked{namespace="raftsafe", pod="safe-0"}', values: '0x400'}
       - {series: 'raftsafe_canaries_paused{namespace="raftsafe", pod="safe-0"}', values: '1x400'}
       - {series: 'raftsafe_canary_waves{namespace="raftsafe", pod="safe-0", wave="1"}', values: '1x400'}
       - {series: 'raftsafe_rotations{namespace="raftsafe", pod="safe-0", state="running"}', values: '1x400'}
@@ -83,6 +84,7 @@ tests:
       - {series: 'raftsafe_restart_trouble{namespace="raftsafe", pod="safe-0"}', values: '1x400'}
       - {series: 'raftsafe_audit_dropped_total{namespace="raftsafe", pod="safe-0", to="file"}', values: '0+1x400'}
       - {series: 'raftsafe_canaries{namespace="raftsafe", pod="safe-0", state="undone"}', values: '1x400'}
+      - {series: 'raftsafe_canaries_blocked{namespace="raftsafe", pod="safe-0"}', values: '1x400'}
       - {series: 'raftsafe_rotations{namespace="raftsafe", pod="safe-0", state="failed"}', values: '1x400'}
       - {series: 'raftsafe_rotations{namespace="raftsafe", pod="safe-0", state="overdue"}', values: '1x400'}
       - {series: 'raftsafe_logins_at_risk{namespace="raftsafe", pod="safe-0"}', values: '1x400'}
@@ -123,6 +125,7 @@ tests:
           - {labels: '{alertname="RaftsafeElections"}', value: 1}
           - {labels: '{alertname="RaftsafeRefusals"}', value: 1}
           - {labels: '{alertname="RaftsafeCanaryUndone"}', value: 1}
+          - {labels: '{alertname="RaftsafeCanaryBlocked"}', value: 1}
           - {labels: '{alertname="RaftsafeRotationFailed"}', value: 1}
           - {labels: '{alertname="RaftsafeRotationOverdue"}', value: 1}
           - {labels: '{alertname="RaftsafeLoginsAtRisk"}', value: 1}

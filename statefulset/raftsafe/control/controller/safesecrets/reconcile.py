@@ -442,12 +442,6 @@ def failed_status(resource: Resource, reason: str, message: str, now: str) -> di
     return _as_unwritten(resource, with_ready_condition(resource, False, reason, message, now))
 
 
-def was_refused(resource: Resource) -> bool:
-    """Return whether the status says that the store has not taken this generation of the spec."""
-    ready = current_condition(resource)
-    return ready.get("status") == "False" or ready.get("reason") == WAITS
-
-
 def _as_unwritten(resource: Resource, status: dict[str, Any]) -> dict[str, Any]:
     if ownership.has_written(resource) or is_being_deleted(resource):
         return status

@@ -124,15 +124,12 @@ class SecretReconciler:
                     continue
                 marks = {version.version: version.mark for version in history} or None
                 action = reconcile.decide(resource, stored, marks, self._may_have_written(resource))
-                if action is None and reconcile.on_trial(resource):
-                    verdict = trial.verdict_of(resource["status"]["version"], stored, history)
-                    return self._report_canary(resource, stored, marks, verdict)
                 if action is None:
-                    return self._report_delivery(resource, stored)
-                if isinstance(action, Apply):
-                    still_exists = self._announce(resource, action.body, stored)
-                    if not still_exists:
-                        continue
+                    return self._report(resource, stored, history, marks)
+                if isinstance(action, Apply) and trial.still_waits(resource, stored):
+                    return POLL_SECONDS
+                if isinstance(action, Apply) and not self._announce(resource, action.body, stored):
+                    continue  # the resource is gone
                 self._carry_out(resource, action, stored)
             except InvalidSpec as error:
                 status = reconcile.failed_status(resource, "Invalid", str(error), self._now())
@@ -149,7 +146,8 @@ class SecretReconciler:
         """
         status = reconcile.pending_status(resource, stored) or resource.get("status") or {}
         status = status | ownership.first_write_notes(resource, stored)
-        if reconcile.was_refused(resource) and status != resource.get("status"):
+        was_refused = reconcile.current_condition(resource).get("status") == "False"
+        if was_refused and status != resource.get("status"):
             # This dry run raises if the store still refuses the spec. Announcing and withdrawing the write would change
             # the status twice, and each change starts the next reconciliation at once.
             self._store.predict(body)
@@ -265,12 +263,13 @@ class SecretReconciler:
         if error.exit_code == UNAVAILABLE and not is_lasting:
             log.warning("the store is unavailable: %s", error.message)
             return POLL_SECONDS
-        canary = stored.canary if stored is not None else None
-        # The write cannot join that canary. Each attempt is audited, and the canary's end queues the next one anyway.
-        is_behind_canary = error.code == "conflict" and canary is not None and canary.state == "running"
-        if is_behind_canary and canary and canary.is_rotation and not reconcile.is_being_deleted(resource):
+        if (
+            error.code == "conflict"
+            and trial.has_rotation_on_trial(stored)
+            and not reconcile.is_being_deleted(resource)
+        ):
             self._write_status(resource, reconcile.waiting_status(resource, self._now()))
-            return BLOCKED_RETRY_SECONDS
+            return POLL_SECONDS
         text = f"{error.message}. {error.hint}" if error.hint else error.message
         reason = reconcile.camel_case(error.code) or "Refused"
         status = reconcile.failed_status(resource, reason, text, self._now())
@@ -285,7 +284,9 @@ class SecretReconciler:
                 f"{RETAIN_HINT.format_map(metadata)}"
             )
             self._warn(metadata, "DeletionRefused", text)
-        return BLOCKED_RETRY_SECONDS if is_lasting or is_behind_canary else RESYNC_SECONDS
+        if error.code == "conflict" and stored and stored.canary and stored.canary.state == "running":
+            return POLL_SECONDS  # the write cannot join that canary, and a pipeline may be waiting for it
+        return BLOCKED_RETRY_SECONDS if is_lasting else RESYNC_SECONDS
 
     def _warn(self, metadata: MutableDocument, reason: str, text: str) -> None:
         """Log a warning and record it as an Event on the resource. Repetitions of a reason update one Event."""
@@ -297,6 +298,15 @@ class SecretReconciler:
             write_event(self._api, event_schedule.event(trouble, self._now(), API_VERSION, KIND))
         except ForbiddenError as error:  # a terminating namespace accepts no Events, but the condition is set
             log.warning("%s/%s: cannot record an Event: %s", namespace, name, error)
+
+    def _report(
+        self, resource: MutableDocument, stored: Secret | None, history: tuple[Version, ...], marks: Marks
+    ) -> float:
+        """Report on a resource that needs no action, and return the seconds until the next check."""
+        if not reconcile.on_trial(resource):
+            return self._report_delivery(resource, stored)
+        verdict = trial.verdict_of(resource["status"]["version"], stored, history)
+        return self._report_canary(resource, stored, marks, verdict)
 
     def _report_canary(
         self, resource: MutableDocument, stored: Secret | None, marks: Marks, verdict: CanaryVerdict | None

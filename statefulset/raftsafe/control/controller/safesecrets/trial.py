@@ -14,14 +14,27 @@ from raftsafe.control.controller.safesecrets.reconcile import (
     PAUSED,
     TRYING,
     UNDONE,
+    WAITS,
     Marks,
     Resource,
+    current_condition,
     name_of,
     ready_condition,
     stored_status,
     with_ready_condition,
 )
 from raftsafe.model.api.answers import Canary, CanaryVerdict, Secret, Version
+
+
+def has_rotation_on_trial(stored: Secret | None) -> bool:
+    """Return whether a canary tries a step of a rotation. The store takes no spec with a canary meanwhile."""
+    canary = None if stored is None else stored.canary
+    return canary is not None and canary.state == "running" and bool(canary.is_rotation)
+
+
+def still_waits(resource: Resource, stored: Secret | None) -> bool:
+    """Return whether the store would refuse the spec again. An attempt changes the status, which starts the next."""
+    return current_condition(resource).get("reason") == WAITS and has_rotation_on_trial(stored)
 
 
 def verdict_of(version: int, stored: Secret | None, history: Iterable[Version]) -> CanaryVerdict | None:
