@@ -330,9 +330,12 @@ def _repeats_trial(api: AdminApi, record: Record, body: Patch) -> bool:
         return False
     if body.if_version not in (None, record.version):
         return False
-    stored = _fields_to_compare(api, record.name, record) or {}
-    return body.over(record.attributes) == record.attributes and all(
-        value is not None and field in stored and _digest(stored[field]) == _digest(value)
+    stored = _fields_to_compare(api, record.name, record)
+    if stored is None or body.over(record.attributes) != record.attributes:
+        return False
+    removed = dict(record.settled().fields).keys() - stored.keys()
+    return all(
+        field in removed if value is None else field in stored and _digest(stored[field]) == _digest(value)
         for field, value in body.fields.items()
     )
 

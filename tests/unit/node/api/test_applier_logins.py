@@ -4,10 +4,12 @@ import pytest
 
 from raftsafe.model.levels import Level
 from raftsafe.node.delivery import policy
-from raftsafe.node.store import commands
+from raftsafe.node.store import commands, proposing
 from raftsafe.node.store.command_bytes import encode
 from raftsafe.node.store.store import Store
 from raftsafe.node.writes.generated.steps import due_step
+
+from ....fakes.plans import plan_of
 
 NAME = "shop/db"
 PATH = f"/v1/secrets/{NAME}"
@@ -25,7 +27,7 @@ class Database:
         return Store.load(self.node.store.capture()).records[NAME]
 
     def files(self, account):
-        due = policy.version_for(self.record, "shop", account, "pod", False, self.node.clock.wall_ms())
+        due = policy.version_for(self.record, "shop", account, self.node.clock.wall_ms(), on_trial=False)
         return self.node.keyring.open_value(NAME, due.generation, due.write_id, due.sealed)
 
     @property
@@ -52,6 +54,11 @@ class Database:
     async def confirm(self):
         at = {"index": self.record.index, "version": self.record.version}
         await self.commit(commands.NoteApplier(**self.origin(), name=NAME, outcome="confirmed", **at))
+
+    async def admit_pod(self):
+        await self.commit(
+            proposing.advancement(self.record, plan_of("shop/web-0"), self.origin(), self.node.store.level)
+        )
 
     async def step(self):
         keyring = self.node.keyring
@@ -94,7 +101,7 @@ async def test_value_that_leaked_before_an_upgrade_does_not_return(db):
 
 async def test_passwords_inside_and_outside_a_canary_outlast_the_history_limit(db):
     in_use = {await db.put(), await db.put(canary=True)}
-    await db.commit(commands.Admit(**db.origin(), name=NAME, index=db.record.index, wave=1, pod="shop/web"))
+    await db.admit_pod()
     for _ in range(12):
         assert in_use | {await db.put(confirmed=False)} == db.accepted
 
@@ -137,7 +144,7 @@ async def test_undo_is_reported_beyond_its_cleanup_until_a_user_writes(db, write
         return canary and tuple(canary[key] for key in ("state", "version", "before", "since_ms"))
 
     old, tried = await db.put(), await db.put(canary=True)
-    await db.commit(commands.Admit(**db.origin(), name=NAME, index=db.record.index, wave=1, pod="shop/web"))
+    await db.admit_pod()
     await db.send("POST", "/undo", {})
     undo = await reported()
     assert undo[:3] == ("undone", 2, 1) and db.accepted == {old, tried}
@@ -159,11 +166,9 @@ async def test_undo_is_reported_beyond_its_cleanup_until_a_user_writes(db, write
 
 async def test_undo_names_no_tried_version_as_the_one_before_it(db):
     await db.put()
-    await db.put(canary=True)
-    await db.commit(commands.Admit(**db.origin(), name=NAME, index=db.record.index, wave=1, pod="shop/web"))
-    for number in range(9):
-        await db.send("PATCH", "", {"fields": {f"field{number}": "ZGI="}})
-        await db.confirm()
+    for _ in range(10):
+        await db.put(canary=True)
+    await db.admit_pod()
     await db.send("POST", "/undo", {})
     await db.confirm()
     while db.record.rotation.step:

@@ -5,7 +5,10 @@ from typing import Any
 
 import pytest
 
-from .canary_steps import PATH, admit, canary
+from raftsafe.model.canaries import Evidence, Gap, Step, Way
+
+from ....fakes.plans import BOTH_FORMS, first_pod, participant
+from .canary_steps import PATH, advance, canary, release, settle
 
 
 @pytest.fixture
@@ -18,20 +21,46 @@ async def tried(api: Any) -> Any:
 
 async def test_running_canary_is_shown(tried: Any) -> None:
     since = tried.node.store.get("payments/db").canary.since_ms
-    shown = {"version": 2, "before": 1, "wave": 1, "waves": 3, "since_ms": since, "state": "running", "why": ""}
-    shown |= {"pod": "", "absent": False, "restarting": "", "restart_stage": "", "first_pods": [], "last": []}
+    shown = {"version": 2, "before": 1, "wave": 1, "waves": 2, "since_ms": since, "state": "running", "why": ""}
+    shown |= {"pod": "", "absent": False, "is_planned": False, "first_pods": [], "is_blocked": False, "behind": ""}
     assert await canary(tried) == shown
     assert (await tried.call("GET", "/v1/secrets")).json["secrets"][0]["canary"] == shown
     assert (await tried.call("GET", f"{PATH}/rollout")).json["canary"] == shown
-    await admit(tried, 4)
+    await settle(tried)
     assert await canary(tried) is None
+
+
+@pytest.mark.parametrize("store_level", BOTH_FORMS)
+async def test_plan_is_shown_unless_the_secret_is_deleted(tried: Any) -> None:
+    watched = first_pod(
+        "payments/api-0", way=Way.HOLD, step=Step.WATCHED, watched_until_ms=90_000, restart_generation=4
+    )
+    stuck = {"way": Way.RESTART, "evidence": Evidence.PROBE, "turn": 2, "is_required": False, "is_failing": True}
+    blocked = participant("payments/StatefulSet/db", **stuck, obstacle=Gap.UNREADY_POD, blocking_pod="payments/db-1")
+    await advance(tried, watched, blocked, is_blocked=True, behind="payments/key")
+    shown = await canary(tried)
+    assert (shown["is_planned"], shown["is_blocked"], shown["behind"]) == (True, True, "payments/key")
+    assert (shown["wave"], shown["pod"]) == (1, "payments/api-0")
+    first, second = shown["first_pods"]
+    assert (
+        first.items()
+        >= {"way": "hold", "uid": "uid-api-0", "watched_until_ms": 90_000, "restart_generation": 4}.items()
+    )
+    assert (
+        second.items()
+        >= (stuck | {"step": "queued", "obstacle": "unready_pod", "blocking_pod": "payments/db-1"}).items()
+    )
+    await tried.call("DELETE", PATH)
+    assert (await tried.call("GET", f"{PATH}/history")).json["canary"]["first_pods"] == [], (
+        "nothing is restarted for it"
+    )
 
 
 async def test_paused_value_stays_at_one_pod(api: Any) -> None:
     await api.put("payments/db", b"one", grants=["payments/api"])
     await api.put("payments/db", b"two", canary=True, pause=True)
-    await admit(api, 1, pod="payments/first")
-    await admit(api, 3)
+    await advance(api, "payments/first")
+    await release(api)
     for pod in ("first", "second"):
         api.node.sidecars.add(pod, {"payments/db": 1})
     assert [pod["in_canary"] for pod in (await api.call("GET", f"{PATH}/rollout")).json["pods"]] == [True, False]
@@ -45,7 +74,7 @@ async def test_plain_put_starts_no_canary(tried: Any) -> None:
 
 
 async def test_rollout_compares_each_pod_with_its_target_version(tried: Any) -> None:
-    await admit(tried, 1, pod="payments/first")
+    await advance(tried, "payments/first")
     tried.node.sidecars.add("first", {"payments/db": 2})
     tried.node.sidecars.add("second", {"payments/db": 1})
     tried.node.sidecars.add("third", {})
@@ -81,11 +110,12 @@ async def test_retried_request_gets_the_same_response(tried: Any) -> None:
     assert (await tried.call("POST", f"{PATH}/undo", {"why": "y"}, Idempotency_Key="k")).code == "key_reused"
 
 
+@pytest.mark.parametrize("store_level", BOTH_FORMS)
 @pytest.mark.parametrize("proven", [False, True])
 async def test_canary_can_be_promoted_manually(tried: Any, audited: Any, proven: bool) -> None:
-    await admit(tried, 1, pod="payments/first")
+    await advance(tried, "payments/first")
     if proven:
-        await admit(tried, 2, tried=True)
+        await release(tried)
     one, repeat = [await tried.call("PATCH", PATH, {"promote": True}, Idempotency_Key="k") for _ in range(2)]
     assert one.json == repeat.json and one.json["version"] == 2 and tried.node.value("payments/db") == {"value": b"two"}
     line = audited[0]
@@ -109,18 +139,6 @@ async def test_invalid_promotion_is_rejected(tried: Any) -> None:
     assert (await canary(tried))["state"] == "running"
     await tried.call("POST", f"{PATH}/undo")
     assert "no canary in progress" in (await tried.call("PATCH", PATH, {"promote": True})).json["detail"]
-
-
-async def test_patch_during_a_canary_changes_the_trial_version(tried: Any) -> None:
-    """Its other fields have not proved themselves yet."""
-    await admit(tried, 1, pod="payments/first")
-    await tried.call("PATCH", PATH, {"fields": {"user": base64.b64encode(b"x").decode()}})
-    shown = await canary(tried)
-    assert (shown["version"], shown["before"], shown["state"]) == (3, 1, "running")
-    assert tried.node.store.get("payments/db").former().sealed is not None
-    await tried.put("payments/db", b"for all")
-    await tried.call("PATCH", PATH, {"fields": {"user": base64.b64encode(b"x").decode()}})
-    assert await canary(tried) is None
 
 
 async def test_apply_starts_a_canary_per_secret(tried: Any) -> None:
@@ -147,13 +165,27 @@ async def test_canaries_are_counted(tried: Any) -> None:
 
 
 async def test_metrics_report_the_canary_wave(tried: Any) -> None:
-    await admit(tried, 2, bound=5)
+    await release(tried)
     lines = (await tried.call("GET", "/metrics")).body.decode().splitlines()
     assert [line.removeprefix("raftsafe_canary_waves") for line in lines if line.startswith("raftsafe_canary_w")] == [
         '{wave="1"} 0.0',
         '{wave="2"} 1.0',
-        '{wave="3"} 0.0',
     ]
+
+
+@pytest.mark.parametrize("store_level", BOTH_FORMS)
+async def test_metric_counts_the_canaries_that_are_blocked(tried: Any) -> None:
+    async def counted() -> float:
+        lines = (await tried.call("GET", "/metrics")).body.decode().splitlines()
+        return next(float(line.split()[1]) for line in lines if line.startswith("raftsafe_canaries_blocked "))
+
+    counts = [await counted()]
+    await advance(tried, participant(obstacle=Gap.PAUSED), is_blocked=True)
+    counts.append(await counted())
+    for method, path in (("DELETE", ""), ("POST", "/undelete"), ("POST", "/undo")):
+        await tried.call(method, PATH + path)
+        counts.append(await counted())
+    assert counts == [0, 1, 0, 1, 0]
 
 
 async def test_list_can_select_only_canaries(tried: Any) -> None:
@@ -163,7 +195,7 @@ async def test_list_can_select_only_canaries(tried: Any) -> None:
 
     for name, value in (("payments/plain", b"one"), ("pay/key", b"one"), ("pay/key", b"two")):
         await tried.put(name, value, canary=True)
-    await admit(tried, 1, pod="payments/first")
+    await advance(tried, "payments/first")
     assert await listed() == [("pay/key", ""), ("payments/db", "payments/first")]
     assert await listed("&namespace=pay") == await listed("&limit=1") == [("pay/key", "")]
     assert await listed("&after=pay/key") == [("payments/db", "payments/first")]

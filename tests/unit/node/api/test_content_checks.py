@@ -7,7 +7,6 @@ import pytest
 from raftsafe.cli.sealing import seal
 from raftsafe.model.levels import Level
 from raftsafe.node.certificates.trials import TrialChecker
-from raftsafe.node.store.levels import NEWEST
 
 from ....fakes.certificates import DAY_MS, NOW_MS, issue
 from .rig import ADMIN
@@ -81,16 +80,11 @@ async def test_canary_after_a_defective_first_version_never_falls_back_to_it(api
     assert api.node.store.get(NAME).canary is None
 
 
-@pytest.mark.usefixtures("older_writer")
-async def test_patch_of_another_field_does_not_undo_a_canary(api):
-    await api.call("PUT", PATH, body(GOOD))
-    await api.call("PUT", PATH, body(GOOD | {"password": b"y"}, canary=True))
-    api.node.store._state.level = Level.CHANGE_RULES  # it takes a defective patch, and no leader undoes that here
-    await api.call("PATCH", PATH, body({"tls.crt": TWO.crt}))
-    api.node.store._state.level = NEWEST
-    answer = (await api.call("PATCH", PATH, body({"password": b"x"}))).json
-    assert answer["in_progress"] == {"canary": "joined"}
-    assert [warning["code"] for warning in answer["warnings"]] == ["key_mismatch"]
+async def test_patch_of_another_field_is_not_undone_for_an_earlier_defect(api):
+    await api.call("PUT", PATH, body(MIXED))
+    for _ in range(2):  # the second repeats what is on trial
+        answer = (await api.call("PATCH", PATH, body({"password": b"x"}, canary=True))).json
+        assert (answer["version"], answer["warnings"]) == (2, WARNINGS) and "undone" not in answer
 
 
 @pytest.mark.usefixtures("older_writer")
@@ -123,7 +117,8 @@ async def write(api, how, fields, **options):
     if how == "put":
         return (await api.call("PUT", PATH, body(fields, **options), **key)).json
     if how == "patch":
-        return (await api.call("PATCH", PATH, {"fields": dict.fromkeys(GOOD) | body(fields)["fields"]}, **key)).json
+        patch = {"fields": dict.fromkeys(GOOD) | body(fields)["fields"], **options}
+        return (await api.call("PATCH", PATH, patch, **key)).json
     values = {"sealed": seal(api.node.sealing.public, NAME, fields)} if how == "sealed" else body(fields)
     path = "/v1/apply?dry_run=true" if how == "dry run" else "/v1/apply"
     return (await api.call("POST", path, {"secrets": [{"name": NAME, **values, **options}]}, **key)).json["secrets"][0]
@@ -135,6 +130,8 @@ async def write(api, how, fields, **options):
 async def test_unusable_pair_gets_a_warning_and_undoes_a_canary_also_on_a_retry(api, audited, code, how, canary):
     await api.call("PUT", PATH, body(pair()))
     await api.call("PUT", PATH, body(pair(days=80), canary=canary))
+    if canary and how == "patch":  # only a put or an apply replaces a running canary
+        await api.call("POST", f"{PATH}/undo")
     for _ in range(1 if how == "sealed" else 2):  # sealing again makes another request
         answer = await write(api, how, UNUSABLE[code], canary=canary)
         assert [warning["code"] for warning in answer["warnings"]] == [code]

@@ -4,12 +4,14 @@ import base64
 
 import pytest
 
-from raftsafe.model.api.answers import HIDDEN, Pause, PausedWorkload
+from raftsafe.model.api.answers import HIDDEN
+from raftsafe.model.canaries import Evidence, Gap, Step, Way
 from raftsafe.node.kube.reviews import User
-from raftsafe.node.store.canary import FirstPod
+from raftsafe.node.store.plan import RELOAD_SECONDS
 
+from ....fakes.plans import BOTH_FORMS, first_pod, participant
 from .backups import filled, other, restored
-from .canary_steps import PATH, admit, canary
+from .canary_steps import PATH, advance, canary, release, settle
 from .rotation_steps import NAME, OTHER, RECIPE, USER, apply
 from .writes import PODS, WAYS, holders, write
 
@@ -30,7 +32,7 @@ async def settled(api):
 @pytest.fixture
 async def paused(api, settled):
     await write(api, "put", b"new", **PAUSE)
-    await admit(api, 1, pod="payments/api-0")
+    await advance(api, "payments/api-0")
 
 
 async def resume(api, **more):
@@ -49,27 +51,51 @@ async def metric(api, name):
 async def test_store_admits_one_pod_until_the_resume(api, audited, way):
     assert (await write(api, way, b"new", **PAUSE)).status == 200
     assert audited[-1]["pause"] is True
-    await admit(api, 1, pod="payments/api-0")
+    await advance(api, "payments/api-0")
     assert (await canary(api))["pause"] == "paused"
     assert (await resume(api)).json["version"] == 2
     assert (await canary(api))["pause"] == "resumed" and holders(api, b"new") == ["api-0"]
-    await admit(api, 3)
+    await release(api)
     assert holders(api, b"new") == PODS
 
 
-@pytest.mark.parametrize(
-    "step",
-    [{"wave": 2, "bound": 1 << 31}, {"wave": 3}, {"wave": 1, "account": "payments/api", "restart_stage": "first"}],
-)
-async def test_leader_cannot_widen_a_paused_canary(api, paused, step):
+async def test_leader_cannot_release_a_paused_canary(api, paused):
     before = api.node.store.get(NAME)
-    await admit(api, **step)
+    assert (await release(api))["code"] == "conflict"
     assert api.node.store.get(NAME) is before
+
+
+@pytest.mark.parametrize("store_level", BOTH_FORMS)
+@pytest.mark.parametrize(
+    ("worker", "pods", "complete"),
+    [
+        (first_pod("payments/worker-0", step=Step.PASSED), 2, True),
+        (first_pod("payments/worker-0", step=Step.WATCHED), 2, True),
+        (first_pod("payments/worker-0", step=Step.CHECKING), 1, False),
+        (participant("payments/Deployment/worker"), 1, False),
+        (participant("payments/Deployment/worker", is_failing=True), 1, True),
+        (participant("payments/Deployment/worker", obstacle=Gap.PAUSED), 1, True),
+        (participant("payments/Job/worker", way=Way.NONE, obstacle=Gap.JOB), 1, True),
+    ],
+)
+async def test_pause_is_complete_once_each_workload_that_can_has_a_healthy_pod(api, paused, worker, pods, complete):
+    await advance(api, first_pod("payments/api-0", step=Step.WATCHED), worker)
+    pause = (await api.call("GET", f"{PATH}/rollout")).json["pause"]
+    assert (pause["pods"], pause["complete"]) == (["payments/api-0", "payments/worker-0"][:pods], complete)
+    assert [each["workload"] for each in pause["workloads"]] == ["payments/Deployment/api", worker.workload]
+
+
+@pytest.mark.parametrize(("seconds", "pods"), [(0, []), (RELOAD_SECONDS, ["payments/api-0"])])
+async def test_pod_without_a_check_is_given_time_to_reload_before_it_is_offered(api, paused, seconds, pods):
+    now_ms = api.node.clock.wall_ms()
+    await advance(api, first_pod("payments/api-0", step=Step.WATCHED, evidence=Evidence.NOTIFICATION, since_ms=now_ms))
+    api.node.clock.wall_ms = lambda: now_ms + int(1000 * seconds)
+    assert (await api.call("GET", f"{PATH}/rollout")).json["pause"]["pods"] == pods
 
 
 async def test_any_number_of_successors_take_the_place_of_the_first_pod(api, paused):
     for pod in PODS:
-        await admit(api, 1, pod=f"payments/{pod}")
+        await advance(api, f"payments/{pod}")
         assert holders(api, b"new") == [pod]
 
 
@@ -139,8 +165,8 @@ async def test_outcome_names_the_workloads_that_the_resume_left_unchecked(api, p
     worker = "payments/Deployment/worker"
     assert (await resume(api, unchecked=["a\nb"])).status == 400
     assert (await resume(api, unchecked=[worker])).status == 200
-    assert (await api.call("GET", f"{PATH}/rollout")).json["skipped"] == [], "safe-control must still restart it"
-    await admit(api, 4)
+    assert (await api.call("GET", f"{PATH}/rollout")).json["skipped"] == []
+    await api.call("PATCH", PATH, {"promote": True})
     (entry,) = (await api.call("GET", f"{PATH}/rollout")).json["skipped"]
     assert entry["workload"] == worker
     assert entry["reason"] == "unchecked"
@@ -148,7 +174,7 @@ async def test_outcome_names_the_workloads_that_the_resume_left_unchecked(api, p
 
 @pytest.mark.parametrize("more", [PAUSE, {"canary": True}])
 async def test_next_value_does_not_take_over_the_pods_of_several_workloads(api, paused, more):
-    await admit(api, 1, pods=("payments/api-0", "payments/api-1"))
+    await advance(api, "payments/api-0", first_pod("payments/api-1", workload="payments/Deployment/worker"))
     assert holders(api, b"new") == ["api-0", "api-1"]
     assert (await write(api, "put", b"newer", **more)).status == 200
     assert holders(api, b"old") == PODS
@@ -163,31 +189,16 @@ async def test_resume_is_audited_even_if_it_is_rejected(api, paused, audited):
 
 async def test_pods_of_other_namespaces_are_hidden_only_from_a_team(api, paused):
     """Those pods are connected to other nodes, and have passed, so nothing else in the response names them."""
-    suspects = {"bank/vault-0": "another suspect is bank/vault-key", "payments/api-0": "another suspect is payments/b"}
-    workloads = (
-        PausedWorkload(workload="bank/StatefulSet/vault", pod="bank/vault-0", uid="vault-uid"),
-        PausedWorkload(workload="mint/Deployment/vault"),
-    )
-    pause = Pause(pods=tuple(suspects), complete=True, suspects=suspects, workloads=workloads)
-    object.__setattr__(api.node.services, "canary_pause", lambda record: pause)
+    passed = (first_pod(pod, step=Step.PASSED) for pod in ("bank/vault-0", "payments/api-0"))
+    await advance(api, *passed, participant("mint/Deployment/vault"))
     api.node.authorizer.rights[TEAM] = {("*", "safesecrets", "payments", "*")}
     answer = await api.call("GET", f"{PATH}/rollout", token="workload-token")
     assert [pod.partition("/")[0] for pod in answer.json["pause"]["pods"]] == [HIDDEN, "payments"]
-    assert b"vault" not in answer.body and b"payments/b" in answer.body
+    assert b"vault" not in answer.body
     assert (await api.call("GET", f"{PATH}/rollout")).json["pause"]["pods"] == ["bank/vault-0", "payments/api-0"]
 
 
-async def test_pod_that_awaits_a_restart_is_hidden_from_a_team(api, paused):
-    await admit(api, 1, first_pods=(FirstPod("bank/Deployment/vault", "bank/teller", 1, evict="vault-0"),))
-    api.node.authorizer.rights[TEAM] = {("*", "safesecrets", "payments", "*")}
-    assert (await canary(api))["first_pods"][0]["restart"] == "vault-0"
-    assert b"vault" not in (await api.call("GET", PATH, token="workload-token")).body
-
-
-# A store that cannot pause
-
-
-# Repeats and joins
+# Repeats
 
 
 @pytest.mark.parametrize("options", [PAUSE, {"canary": True}], ids=["with a pause", "without"])
@@ -198,30 +209,30 @@ async def test_repeat_of_a_paused_value_changes_nothing(api, paused, way, option
     assert api.node.store.get(NAME) is before
 
 
-@pytest.mark.parametrize("wave", [1, 2, 3])
+@pytest.mark.parametrize("is_released", [False, True])
 @pytest.mark.parametrize("way", WAYS)
-async def test_repeat_of_a_resumed_value_does_not_pause_it_again(api, paused, way, wave):
+async def test_repeat_of_a_resumed_value_does_not_pause_it_again(api, paused, way, is_released):
     await resume(api)
-    if wave > 1:
-        await admit(api, wave)
+    if is_released:
+        await release(api)
     before = api.node.store.get(NAME)
     assert (await write(api, way, b"new", **PAUSE)).status == 200
     assert api.node.store.get(NAME) is before
 
 
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("way", ["put", "apply"])
 async def test_repeat_pauses_a_canary_that_had_no_pause(api, way):
     await write(api, "put", b"new", canary=True)
-    await admit(api, 1, pod="payments/api-0")
+    await advance(api, "payments/api-0")
     await write(api, way, b"new", **PAUSE)
-    assert (await canary(api))["pause"] == "paused" and holders(api, b"new") == ["api-0"]
+    assert (await canary(api))["pause"] == "paused" and holders(api, b"old") == PODS
 
 
 @pytest.mark.parametrize("value", [b"new", b"newer"])
 @pytest.mark.parametrize("way", WAYS)
 async def test_pause_never_takes_over_the_many_pods_of_a_canary(api, way, value):
     await write(api, "put", b"new", canary=True)
-    await admit(api, 2, bound=1 << 31)
+    await release(api)
     before, answer = api.node.store.get(NAME), await write(api, way, value, **PAUSE)
     if way == "patch":  # it would be undone together with the running canary, so it cannot begin again
         assert answer.code == "conflict" and api.node.store.get(NAME) is before
@@ -243,15 +254,9 @@ async def test_undone_value_is_paused_again(api, paused, way):
 
 
 @pytest.mark.parametrize("options", [{}, {"canary": True}, PAUSE])
-async def test_patch_joins_a_pause_without_ending_it(api, paused, options):
-    await write(api, "patch", b"newer", **options)
-    assert (await canary(api))["pause"] == "paused" and holders(api, b"newer") == ["api-0"]
-
-
-async def test_patch_with_a_pause_needs_its_own_resume(api, paused):
-    await resume(api)
-    await write(api, "patch", b"newer", **PAUSE)
-    assert (await canary(api))["pause"] == "paused"
+async def test_patch_is_refused_during_a_pause(api, paused, options):
+    assert (await write(api, "patch", b"newer", **options)).code == "conflict"
+    assert (await canary(api))["pause"] == "paused" and holders(api, b"new") == ["api-0"]
 
 
 # Metrics and rotations
@@ -279,8 +284,8 @@ async def test_rotation_that_a_pause_holds_back_is_not_overdue(api):
     api.node.clock.wall_ms = lambda: later_ms
     assert not await is_overdue()
     await resume(api)
-    assert not await is_overdue(), "the remaining stages can take longer than the alert waits"
-    await admit(api, 4)
+    assert not await is_overdue(), "the rest of the canary can take longer than the alert waits"
+    await settle(api)
     assert await is_overdue()
 
 
@@ -333,7 +338,7 @@ async def test_declaring_the_old_value_again_ends_the_report_of_the_undo(api, pa
 
 @pytest.mark.parametrize("way", ["put", "apply"])
 async def test_declaring_the_old_value_again_ends_the_pause(api, paused, way):
-    """Otherwise, a revert in Git would evict a pod to try the value that it has, and wait for a resume."""
+    """Otherwise, a revert in Git would restart a workload to try the value that it has, and wait for a resume."""
     answer = (await write(api, way, b"old", **PAUSE)).json
     assert answer.get("secrets", [answer])[0]["nothing_to_try"]
     assert (await api.call("GET", PATH)).json["canary"] is None
@@ -352,7 +357,7 @@ async def test_dry_run_of_a_revert_announces_no_pause(api, may_read):
 
 async def test_declaring_a_third_value_of_the_same_size_is_paused_again(api, paused):
     await write(api, "apply", b"odd", **PAUSE)
-    assert (await canary(api))["pause"] == "paused" and holders(api, b"old") == PODS[1:]
+    assert (await canary(api))["pause"] == "paused" and holders(api, b"old") == PODS
 
 
 @pytest.mark.parametrize("is_undone", [False, True])

@@ -7,14 +7,17 @@ import msgspec
 import pytest
 
 from raftsafe.client import merge
-from raftsafe.model.api.answers import HIDDEN, CanaryWorkload, Rollout
+from raftsafe.model.api.answers import HIDDEN, Rollout
 from raftsafe.model.api.answers_consumers import Consumer, Consumers
+from raftsafe.model.canaries import Cause, Gap, Waiver
 from raftsafe.model.errors import Retry
 from raftsafe.node.api import privacy
 from raftsafe.node.delivery.rollout import standing_of
+from raftsafe.node.store.verdict import Undone, Untried
 from raftsafe.sidecar.wire.messages import Report
 
-from .canary_steps import PATH, admit
+from ....fakes.plans import BOTH_FORMS, first_pod, participant, passed
+from .canary_steps import PATH, admit, advance, fail, settle
 
 TEAM = "system:serviceaccount:payments:api"
 OWN = {("*", "safesecrets", "payments", "*")}
@@ -28,8 +31,10 @@ async def shared(api, monkeypatch):
     node = api.node
     await api.put("payments/db", b"one", grants=["*/*"])
     await api.put("payments/db", b"two", canary=True)
-    await admit(api, 1, pod="bank/vault-0")
-    await api.call("POST", f"{PATH}/undo", {"why": "bank/vault-0: GET /ledger: refused"})
+    await advance(api, "bank/vault-0")
+    await fail(
+        api, Undone(Cause.CHECK_FAILED, "bank/vault-0", "GET /ledger: refused"), "bank/vault-0: GET /ledger: refused"
+    )
     report = Report(notify="GET /ledger: refused", unwell="no ledger", held="no ledger", told=99)
     theirs = {"namespace": "bank", "serviceaccount": "teller", "report": report, "at_ms": 1}
     node.sidecars.add("api-0", {"payments/db": 3})
@@ -51,10 +56,15 @@ async def seen(api, path=f"{PATH}/rollout"):
     return answer
 
 
+async def assert_hidden_only_from_the_team(api, paths=PATHS):
+    for path in paths:
+        assert FOREIGN.search((await api.call("GET", path)).body)
+        assert not FOREIGN.search((await seen(api, path)).body)
+
+
+@pytest.mark.parametrize("store_level", BOTH_FORMS)
 async def test_no_response_names_a_pod_of_another_namespace(shared):
-    for path in PATHS:
-        assert FOREIGN.search((await shared.call("GET", path)).body)
-        assert not FOREIGN.search((await seen(shared, path)).body)
+    await assert_hidden_only_from_the_team(shared)
     found = (await seen(shared)).json
     assert (found["current"], found["total"]) == (2, 3) and found["canary"]["why"] == privacy.HIDDEN_UNDO_REASON
     assert [pod["namespace"] for pod in found["pods"]] == ["payments", HIDDEN, HIDDEN]
@@ -116,22 +126,15 @@ async def test_a_hidden_pod_shows_that_its_notification_failed_but_not_why(share
     assert [pod["detail"] for pod in (await seen(shared)).json["pods"]] == ["", "notify: failed", "notify: failed"]
 
 
+@pytest.mark.parametrize("store_level", BOTH_FORMS)
 async def test_skipped_workload_of_another_namespace_is_hidden(shared):
     await shared.put("payments/db", b"three", canary=True)
-    await admit(shared, 4, skipped=(("bank/Deployment/teller", "paused"),))
+    await settle(shared, passed(gaps=(("bank/Deployment/teller", Gap.PAUSED),)))
     for response in (await seen(shared, PATH), await seen(shared)):
         (skipped,) = response.json["skipped"]
         assert skipped["workload"].startswith(f"{HIDDEN}/") and "teller" not in skipped["workload"]
     shared.node.authorizer.rights[TEAM].add(("list", "safeclusters/sidecars", "", ""))
     assert (await seen(shared, PATH)).json["skipped"][0]["workload"] == "bank/Deployment/teller"
-
-
-async def test_restarting_service_account_of_another_namespace_is_hidden(shared):
-    await shared.put("payments/db", b"three", canary=True)
-    await admit(shared, 1, account="bank/teller")
-    assert (await seen(shared, PATH)).json["canary"]["restarting"].startswith(f"{HIDDEN}/")
-    shared.node.authorizer.rights[TEAM].add(("list", "safeclusters/sidecars", "", ""))
-    assert (await seen(shared, PATH)).json["canary"]["restarting"] == "bank/teller"
 
 
 async def test_consumers_of_another_namespace_have_the_pseudonyms_of_the_rollout(shared):
@@ -146,10 +149,67 @@ async def test_consumers_of_another_namespace_have_the_pseudonyms_of_the_rollout
     assert answer.json["consumers"][0]["pod"] == (await seen(shared)).json["pods"][1]["pod"]
 
 
-async def test_pod_that_holds_up_a_statefulset_of_another_namespace_is_not_named(shared):
-    waiting = [
-        CanaryWorkload(workload=f"{namespace}/StatefulSet/db", reason="stalled", blocking_pods=("db-0",))
+@pytest.fixture
+async def tried(api):
+    """A canary of which no sidecar is connected to this node, so that only what is stored names any pod."""
+    await api.put("payments/db", b"one", grants=["*/*"])
+    await api.put("payments/db", b"two", canary=True)
+    api.node.authorizer.rights[TEAM] = set(OWN)
+    return api
+
+
+@pytest.mark.parametrize("store_level", BOTH_FORMS)
+async def test_plan_shows_how_far_another_team_is_but_no_name(tried):
+    stuck = [
+        participant(f"{namespace}/StatefulSet/db", obstacle=Gap.UNREADY_POD, blocking_pod=f"{namespace}/db-0")
         for namespace in ("payments", "bank")
     ]
-    vars(shared.node.services)["canary_waits"] = lambda record: waiting
-    assert [each["blocking_pods"] for each in (await seen(shared)).json["waiting"]] == [["db-0"], []]
+    await advance(tried, first_pod("bank/vault-0", restart_generation=3), *stuck, behind="bank/ledger")
+    await assert_hidden_only_from_the_team(tried)
+    shown = (await seen(tried)).json["canary"]
+    theirs, *blocked = shown["first_pods"]
+    assert (theirs["step"], theirs["pod"], theirs["restart_generation"]) == ("starting", shown["pod"], 0)
+    assert [each["blocking_pod"] for each in blocked] == ["payments/db-0", ""]
+    assert {each["obstacle"] for each in blocked} == {"unready_pod"} and shown["behind"] == HIDDEN
+    tried.node.authorizer.rights[TEAM].add(("list", "safesecrets", "bank", ""))
+    assert (await seen(tried)).json["canary"] == (await tried.call("GET", PATH)).json["canary"]
+
+
+@pytest.mark.parametrize(
+    "verdict",
+    [
+        passed("bank/vault-0"),
+        Untried(Waiver.RESUMED, gaps=(("bank/Deployment/vault", Gap.FILE_ONLY),)),
+        Untried(Waiver.PROMOTED, by="system:serviceaccount:bank:teller"),
+        Undone(Cause.CRASHED, "bank/vault-0", "the container ledger has exited"),
+    ],
+    ids=["proof", "gap", "user", "pod"],
+)
+async def test_verdict_names_nothing_of_another_team_also_in_the_history(tried, verdict):
+    if isinstance(verdict, Undone):
+        await fail(tried, verdict, f"{verdict.pod}: {verdict.detail}")
+    else:
+        await settle(tried, verdict)
+    await assert_hidden_only_from_the_team(tried)
+    await tried.put("payments/db", b"later")
+    await assert_hidden_only_from_the_team(tried, [f"{PATH}/history"])
+    tried.node.authorizer.rights[TEAM].add(("list", "safesecrets", "bank", ""))
+    assert FOREIGN.search((await seen(tried, f"{PATH}/history")).body)
+
+
+@pytest.mark.level(BOTH_FORMS[0])
+@pytest.mark.parametrize(
+    "why",
+    [
+        "bank/vault-0: GET /ledger: refused",
+        "bank/vault-0, which started with it, has exited",
+        "bank/vault-0 (ledger) is not Ready",
+        "bank/vault-0 has not reported the application as healthy",
+    ],
+)
+async def test_undo_that_an_earlier_release_has_stored_stays_hidden_after_the_upgrade(tried, why):
+    await admit(tried, 1, pod="bank/vault-0")
+    await fail(tried, Undone(Cause.UNKNOWN), why)
+    await assert_hidden_only_from_the_team(tried)
+    await tried.node.raft.raise_level()
+    await assert_hidden_only_from_the_team(tried)

@@ -71,12 +71,12 @@ async def test_undone_value_is_tried_at_every_run_and_costs_no_earlier_one(api, 
     assert await roll_back(api, to=1) == b"first"
 
 
-@pytest.mark.parametrize(("how", "canary"), [("PUT", True), ("PATCH", True), ("PATCH", False)])
-async def test_repeat_of_the_value_on_trial_leaves_its_canary_as_it_is(api, how, canary):
+@pytest.mark.parametrize("how", ["PUT", "PATCH"])
+async def test_repeat_of_the_value_on_trial_leaves_its_canary_as_it_is(api, how):
     await write(api, b"right")
     await write(api, b"tried", canary=True)
     before = api.node.store.get(NAME)
-    assert (await write(api, b"tried", how, canary=canary))["version"] == 2
+    assert (await write(api, b"tried", how, canary=True))["version"] == 2
     assert api.node.store.get(NAME) is before
 
 

@@ -7,11 +7,11 @@ import pytest
 from msgspec.structs import replace
 
 from raftsafe.model.attributes import NONE
-from raftsafe.node.store import commands
-from raftsafe.node.store.canary import FirstPod
+from raftsafe.node.store import commands, proposing
 from raftsafe.node.store.command_bytes import encode
 from raftsafe.node.store.records import Access, Limits
 
+from ....fakes.plans import plan_of, released
 from .backups import encoded, filled, other, restored, stored, transfer
 
 __all__ = ["other"]  # fixtures
@@ -82,16 +82,16 @@ async def test_backup_and_restore_while_a_first_pod_is_observed(api, other):
     await api.put("pay/db", b"passed", grants=["pay/web"])
     earlier = await filled(api)
     await api.put("pay/db", b"on trial", canary=True)
-    first_pods = (FirstPod("pay/Deployment/web", "pay/web", 1, uid="first"),)
+    plan = plan_of("pay/web-0")
     origin, store = commands.node_origin(api.node.clock, "safe-0"), api.node.store
-    admit = commands.Admit(**origin, name="pay/db", index=store.get("pay/db").index, wave=1, first_pods=first_pods)
-    await api.node.raft.propose(encode(admit, store.level), 1)
+    advance = proposing.advancement(store.get("pay/db"), plan, origin, store.level)
+    await api.node.raft.propose(encode(advance, store.level), 1)
     meanwhile = await filled(api)
 
     await restored(other, meanwhile)
     assert other.node.value("pay/db") == {"value": b"passed"} and other.node.store.get("pay/db").trying is None
     assert (await restored(api, meanwhile, replace="true", only="pay/*"))["same"] == 1
-    assert store.get("pay/db").trying.first_pods == first_pods
+    assert store.get("pay/db").trying.plan == plan
     found = await restored(api, earlier, replace="true", only="pay/*")
     assert "cancels the canary" in found["notes"][0]["note"]
     assert api.node.value("pay/db") == {"value": b"passed"} and store.get("pay/db").trying is None
@@ -105,22 +105,22 @@ async def test_a_held_back_version_has_no_saved_grants(api, other):
     assert answer.json.get("code") == "conflict" and other.node.store.get("pay/db").grants == ("pay/web",)
 
 
-async def test_grant_after_the_plan_counts_as_a_change_but_a_wave_does_not(api):
-    for name in ("pay/waved", "pay/granted"):
+async def test_grant_after_the_plan_counts_as_a_change_but_a_step_of_a_canary_does_not(api):
+    for name in ("pay/stepped", "pay/granted"):
         await api.put(name, b"good")
     data = await filled(api)
-    for name in ("pay/waved", "pay/granted"):
+    for name in ("pay/stepped", "pay/granted"):
         await api.put(name, b"wrong", canary=True)
     plan = {"replace": "true", "partial": "true", "as_of": (await restored(api, data, dry_run="true"))["as_of"]}
     await api.call("POST", "/v1/secrets/pay/granted/grants", {"add": ["pay/web"]})
-    for name in ("pay/waved", "pay/granted"):
+    for name in ("pay/stepped", "pay/granted"):
         origin = commands.node_origin(api.node.clock, "safe-0")
-        admit = commands.Admit(**origin, name=name, index=api.node.store.get(name).index, wave=3)
-        await api.node.raft.propose(encode(admit, 5), 1)
+        advance = proposing.advancement(api.node.store.get(name), released(None), origin, api.node.store.level)
+        await api.node.raft.propose(encode(advance, api.node.store.level), 1)
     for _attempt in range(2):  # the second is that of a client whose node has died
         found = await restored(api, data, **plan)
-        assert (found["replaced_names"], found["skipped_names"]) == (["pay/waved"], ["pay/granted"])
-    assert api.node.value("pay/waved") == {"value": b"good"} and api.node.store.get("pay/waved").version == 3
+        assert (found["replaced_names"], found["skipped_names"]) == (["pay/stepped"], ["pay/granted"])
+    assert api.node.value("pay/stepped") == {"value": b"good"} and api.node.store.get("pay/stepped").version == 3
 
 
 async def test_grants_and_window_are_shown_and_audited(api, audited):

@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from raftsafe.model.attributes import NONE
 from raftsafe.node.backup.header import RECOVERY_KEY, recovery_id
-from raftsafe.node.store import commands
 
 from .backups import PRIVATE, encoded, restored, stored, transfer
-from .rotation_steps import NAME, OTHER, PATH, RECIPE, USER, apply, propose, rotate, row
+from .canary_steps import release, settle
+from .rotation_steps import NAME, OTHER, PATH, RECIPE, USER, apply, rotate, row
 
 pytestmark = pytest.mark.slow
 
@@ -22,7 +22,7 @@ ROTATION_STATES = {
     "previous": ("stage", "force"),
     "overlap time": ("stage", "force", "force"),
     "canary of next": ("canaries", "stage"),
-    "last wave of next": ("canaries", "stage", "last wave"),
+    "released next": ("canaries", "stage", "release"),
     "canary of previous": ("canaries", "stage", "pass", "force"),
     "canary of a written field": ("stage", "write"),
     "paused canary of a written field": ("stage", "pause"),
@@ -48,7 +48,7 @@ async def enter(store, state):
         elif action in ("write", "pause"):
             await apply(store, fields=OTHER, canary=True, pause=action == "pause", **RECIPE | {"rotate_every": "7d"})
         elif action != "canaries":
-            await propose(store, commands.Admit, wave=4 if action == "pass" else 3)
+            await (settle if action == "pass" else release)(store)
 
 
 def edit_rotations(store, **changes):

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from raftsafe.model.levels import Level
 from raftsafe.node.store import commands
 
+from .canary_steps import advance, settle
 from .rotation_steps import NAME, OTHER, PATH, RECIPE, USER, apply, propose, rotate, row
 
 
@@ -125,7 +126,7 @@ async def test_an_undone_canary_fails_the_rotation_and_keeps_value_and_age(made)
     old, age = row(made)[1], (await shown(made))["rotated_ms"]
     await rotate(made)
     assert (await rotate(made, force=True)).code == "conflict"
-    await propose(made, commands.Admit, wave=4)
+    await settle(made)
     await rotate(made, force=True)
     await made.call("POST", f"{PATH}/undo")
     after = await shown(made)
@@ -146,6 +147,7 @@ async def test_values_on_trial_do_not_reach_all_pods_with_another_change(made):
     await rotate(made)
     assert await apply(made, fields=OTHER, **RECIPE) == "updated"
     assert (settled(made)["key.next"], settled(made)["user"]) == (before[2], b"other")
+    await settle(made)
     await apply(made, fields=USER, canary=True, **RECIPE)
     await rotate(made, now=True)
     assert (settled(made)["user"], made.node.value(NAME)["user"]) == (b"other", b"app")
@@ -204,17 +206,18 @@ async def test_rollback_to_a_version_without_saved_settings_drops_settings_that_
     assert after["generate"] == {"value": "bytes:8"} and "overlap" not in after
 
 
-async def test_patch_with_if_version_is_retried_when_only_the_wave_has_changed(made):
-    await apply(made, fields=OTHER, canary=True, **RECIPE)
+async def test_patch_with_if_version_is_retried_when_only_the_plan_has_changed(made):
+    await made.call("PATCH", PATH, {"rotate_canary": True})
+    await rotate(made)
     raft, original = made.node.raft, made.node.raft.propose
 
-    async def after_a_wave(command, timeout):
+    async def after_a_plan(command, timeout):
         raft.propose = original
-        await propose(made, commands.Admit, wave=1, pod="shop/web-1")
+        await advance(made, "shop/web-1")
         return await original(command, timeout)
 
-    raft.propose = after_a_wave
-    assert (await made.call("PATCH", PATH, {"fields": USER, "if_version": 2})).json["version"] == 3
+    raft.propose = after_a_plan
+    assert (await made.call("PATCH", PATH, {"fields": OTHER, "if_version": 2})).json["version"] == 4
     assert (await made.call("PATCH", PATH, {"fields": USER, "if_version": 2})).code == "conflict"
 
 
