@@ -7,8 +7,11 @@ import io
 import json
 import re
 import shutil
+import signal
 import tarfile
 import tempfile
+import time
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -17,16 +20,28 @@ import msgpack
 
 from raftsafe.dev.harness import DevCluster
 from raftsafe.node.backup.header import RECOVERY_KEY
+from raftsafe.node.raft.log import ADD
 from raftsafe.node.store import commands
 from raftsafe.node.store.command_bytes import encode
 from raftsafe.node.store.levels import NEWEST, RELEASES
 from raftsafe.node.store.store import Store
 
-from ..unit.node.stored import SESSION, Opened, digest, rows
+from ..unit.node.api.backups import PRIVATE
+from ..unit.node.stored import COMMAND, SESSION, Opened, digest, rows
 from ..waiting import poll, until
 
 CLUSTER, NODE = "raftsafe-dev", "safe-0"
 WAIT_SECONDS = 60
+
+
+def _origin(index: int) -> dict[str, Any]:
+    return {"rid": index.to_bytes(16, "big"), "t": 1_700_000_000_000 + index, "actor": f"node {NODE}"}
+
+
+def _guard(kind: Any, store: Store, name: str) -> dict[str, Any]:
+    """Return the fields that tie a leader's command to the secret as it is now."""
+    record = store.get(name)
+    return {"name": name} | ({"if_version": record.version} if kind is commands.Undo else {"index": record.index})
 
 
 class CommandRecorder:
@@ -41,7 +56,7 @@ class CommandRecorder:
     def apply(self, kind: Any, **fields: Any) -> None:
         """Apply a command. For a batch, `changes` lists the fields of each put."""
         index = len(self._steps) + 1
-        origin = {"rid": index.to_bytes(16, "big"), "t": 1_700_000_000_000 + index, "actor": f"node {NODE}"}
+        origin = _origin(index)
         if kind is commands.Batch:
             fields["changes"] = tuple(commands.Put(**origin | put) for put in fields["changes"])
         command = encode(kind(**origin | fields), NEWEST)
@@ -50,8 +65,20 @@ class CommandRecorder:
         text = str(answer) if answer["ok"] else f"{answer['code']}: {answer['message']}; {answer['hint']}"
         self._steps.append([command.hex(), packed.hex(), f"{kind.__struct_config__.tag}: {text}"])
 
+    def decide(self, kind: Any, name: str, **fields: Any) -> None:
+        """Apply a leader's command to the secret as it is now."""
+        self.apply(kind, **_guard(kind, self.store, name), **fields)
+
     def story(self) -> dict[str, Any]:
         return {"limits": {}, "steps": self._steps, "sha256": digest(self.store)}
+
+
+class Cluster(DevCluster):
+    api_server = ""
+    """If set, the URL that a node uses from its next start on."""
+
+    def settings_of(self, name: str) -> dict[str, str]:
+        return {"SAFE_API_SERVER": self.api_server} if self.api_server else {}
 
 
 class NodeRecorder:
@@ -81,22 +108,40 @@ class NodeRecorder:
         fields = {"value": base64.b64encode(value).decode()}
         self.request("PUT", f"/v1/secrets/{name}", {"fields": fields, **more}, key, status)
 
-    def purge_and_restore(self, *names: str) -> None:
-        """Take a backup, purge these secrets, and restore them."""
-        self.put(RECOVERY_KEY, base64.b64encode(bytes(range(32))))
-        backup = self._send("GET", "/v1/backup").content
-        for name in names:
-            self.request("POST", f"/v1/secrets/{name}/purge")
-        headers = {"Content-Type": "application/vnd.raftsafe.backup"}
-        response = self._send("POST", "/v1/backup/restore", content=backup, headers=headers)
-        assert response.json()["restored"] == len(names), response.text
+    def decide(self, decisions: Iterable[tuple[Any, str, dict[str, Any]]]) -> None:
+        """Commit commands that only a leader proposes, each given as its kind, its secret and its other fields.
+
+        They are appended to the log while the node is stopped, and it commits them when it starts.
+        """
+        self.stop(signal.SIGTERM)
+        with tempfile.TemporaryDirectory() as links:
+            for name, folder in self._folders().items():
+                Path(links, name).symlink_to(folder)
+            with contextlib.closing(Opened(Path(links), CLUSTER)) as opened:
+                first = opened.log.last_index + 1
+                entries = []
+                for index, (kind, name, fields) in enumerate(decisions, start=first):
+                    origin = _origin(index) | {"t": time.time_ns() // 1_000_000}
+                    command = encode(kind(**origin, **_guard(kind, opened.store, name), **fields), NEWEST)
+                    assert msgpack.unpackb(opened.store.apply(index, command))["ok"], (kind, name)
+                    entries.append(COMMAND + command)
+                operations = [(ADD, first, opened.log.last_term, entries)]
+                opened.wal.write(opened.wal.seal(operations), operations)
+        self.start()
+
+    def backup(self) -> bytes:
+        """Add the recovery key of the tests, and return a backup."""
+        self.put(RECOVERY_KEY, base64.b64encode(PRIVATE.public_key().public_bytes_raw()))
+        return self._send("GET", "/v1/backup").content
 
     def wait_for_snapshot(self) -> None:
         until(lambda: any(self._data.glob("snapshot-*.rss")), "the node writes a snapshot", seconds=WAIT_SECONDS)
 
     def start(self) -> None:
         self._cluster.restart(NODE)
-        self._cluster.wait_ready([NODE])
+        until(
+            lambda: self._send("GET", "/readyz"), "the node is ready", seconds=WAIT_SECONDS, ignore=httpx.TransportError
+        )
 
     def stop(self, signal_number: int) -> None:
         self._cluster.supervisor.end(NODE, signal_number)
@@ -105,9 +150,12 @@ class NodeRecorder:
         """Stop the node and archive its folders. Return what it served, and what they hold."""
         served = self._served()
         self.stop(signal_number)
-        folders = {"identity": self._cluster.folders.identity, "data": self._data}
+        folders = self._folders()
         _pack(archive, folders)
         return {**_read(folders), "served": served, "requests": list(self._requests)}
+
+    def _folders(self) -> dict[str, Path]:
+        return {"identity": self._cluster.folders.identity, "data": self._data}
 
     def _send(self, method: str, path: str, status: int = 200, **more: Any) -> httpx.Response:
         transport = httpx.HTTPTransport(uds=str(self._cluster.sockets()[0]))

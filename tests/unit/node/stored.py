@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import msgpack
+import msgspec
 
 from raftsafe.node.crypto import identity
 from raftsafe.node.crypto.envelope import FileKeys
@@ -58,6 +59,9 @@ def plain(value: Any, level: int = NEWEST) -> Any:
         return value.value
     if isinstance(value, Stored):
         return [plain(one.get(value), level) for one in columns(type(value)) if one.level <= level]
+    if isinstance(value, msgspec.Struct):  # by the names of the fields, so that two which change places are noticed
+        named = {name: plain(item, level) for name, item in msgspec.structs.asdict(value).items()}
+        return {"type": type(value).__name__, **named}
     if isinstance(value, (tuple, list)):
         return [plain(item, level) for item in value]
     return value

@@ -222,13 +222,25 @@ def test_the_oldest_store_rises_to_the_newest_level(tmp_path: Path) -> None:
         assert node.client.get("/v1/secrets").json() == before
 
 
+def without_stages(answer: Any) -> Any:
+    """Translate a response from below the level PLANS. A canary is shown with two waves, and without restart stages."""
+    if isinstance(answer, list):
+        return list(map(without_stages, answer))
+    if not isinstance(answer, dict):
+        return answer
+    if "waves" in answer:
+        return {key: answer[key] for key in answer.keys() - {"restarting", "restart_stage", "last"}} | {"waves": 2}
+    return {key: without_stages(item) for key, item in answer.items()}
+
+
 @pytest.mark.slow
 def test_node_serves_stored_secrets(running: tuple[Node, Any]) -> None:
     """As the release that wrote it answered when it was last asked."""
     node, expected = running
     for path, answer in expected["served"].items():
         found = node.client.get(path)
-        assert found.status_code == 200 and same(found.json(), answer), path
+        wanted = answer if node.stored_level >= Level.PLANS else without_stages(answer)
+        assert found.status_code == 200 and same(found.json(), wanted), path
 
 
 @pytest.mark.slow
