@@ -7,11 +7,14 @@ from msgspec.structs import replace
 
 from raftsafe.node.delivery.hub import Hub
 from raftsafe.node.delivery.subscriber import Subscription
-from raftsafe.node.store.canary import POD_NUMBERS, Canary, pod_number
+from raftsafe.node.store.canary import Canary
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire.protocol import ClientProtocol
 
 from ...fakes import records
+from ...fakes.plans import plan_of, released
+
+STAGES = ("first pod", "first pod", "first pod", "released", "settled")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -27,12 +30,11 @@ class Record(records.Record):
 
 
 def naive_due(record: Record | None, sidecar: Sidecar) -> Record | None:
-    """Pods in the canary get the newest version, and the others get the one before it."""
+    """A first pod gets the newest version, as all pods do after its release. The others get the one before it."""
     if record is None or record.trying is None:
         return record
-    canary, pod = record.trying, f"{sidecar.identity[0]}/{sidecar.pod}"
-    low = canary.second and pod_number(record.name, canary, pod) < canary.bound
-    return record if canary.third or low or pod in [one for one, _ in canary.pods] else record.former()
+    plan, pod = record.trying.plan or plan_of(), f"{sidecar.identity[0]}/{sidecar.pod}"
+    return record if plan.released_ms or pod in [each.pod for each in plan.participants] else record.former()
 
 
 def naive_code(record: Record | None, identity: tuple[str, str], now: int) -> str:
@@ -86,24 +88,31 @@ class Store:
         self.changes.append(record)
 
     def put(self, name: str, size: int, canary: bool = False, **changes: object) -> None:
+        old = self.records.get(name)
+        if canary and old is not None and old.trying is not None and old.trying.has_admitted:
+            self.put(name, size)  # stands for the undo, which writes the settled value as a new version
         version = self.highest.get(name, 0) + 1
         self.highest[name] = version
         value = b"%08d" % version + b"." * size
         changes |= {"sealed": msgpack.packb({"value": value}), "deleted": False, "trying": None, "older": None}
         old = self.records.get(name)
         if canary and old is not None and not old.deleted:
-            if old.trying is None or old.trying.third:
+            if old.trying is None:
                 begun = Canary(version, old.version, old.attributes, self.index + 1, 0)
                 changes |= {"trying": begun, "older": old}
             else:
                 changes |= {"trying": replace(old.trying, version=version), "older": old.older}
         self.change(name, version=version, **changes)
 
-    def admit(self, name: str, wave: int, pod: str) -> None:
-        canary, index = self.records[name].trying, self.index + 1
-        more = {1: {"pods": (*canary.pods, (pod, index))}, 2: {"second": index, "bound": POD_NUMBERS // 2}}
-        after = replace(canary, **more.get(wave, {"third": index}))
-        self.change(name, **({"trying": after} if wave < 4 else {"trying": None, "older": None}))
+    def admit(self, name: str, stage: str, pod: str) -> None:
+        """`stage` is one of STAGES."""
+        canary = self.records[name].trying
+        plan = canary.plan or plan_of()
+        if stage == "settled":
+            self.change(name, trying=None, older=None)
+            return
+        plan = released(plan) if stage == "released" else plan_of(*plan.participants, pod, released_ms=plan.released_ms)
+        self.change(name, trying=replace(canary, stored_plan=plan))
 
     def purge(self, name: str) -> None:
         self.index += 1

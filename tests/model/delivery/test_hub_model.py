@@ -21,7 +21,7 @@ from raftsafe.node.delivery.subscriber import Close, Send
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire.protocol import ClientProtocol
 
-from .model import Sidecar, Store, naive_code, naive_due
+from .model import STAGES, Sidecar, Store, naive_code, naive_due
 
 NAMES = tuple(f"{namespace}/{name}" for namespace in ("a", "b") for name in ("k", "l"))
 IDENTITIES = (("a", "x"), ("a", "y"), ("b", "x"))
@@ -52,11 +52,11 @@ class Delivery(RuleBasedStateMachine):
     def put(self, name: str, size: int, grants: set[str] | None, canary: bool) -> None:
         self.store.put(name, size, canary, **({} if grants is None else {"grants": tuple(sorted(grants))}))
 
-    @rule(name=st.sampled_from(NAMES), wave=st.integers(1, 4), pod=st.integers(1, 6))
-    def admit(self, name: str, wave: int, pod: int) -> None:
+    @rule(name=st.sampled_from(NAMES), stage=st.sampled_from(STAGES), pod=st.integers(1, 6))
+    def admit(self, name: str, stage: str, pod: int) -> None:
         record = self.store.get(name)
         if record is not None and record.trying is not None:
-            self.store.admit(name, wave, f"a/pod-{pod}")
+            self.store.admit(name, stage, f"a/pod-{pod}")
 
     @rule(name=st.sampled_from(NAMES), grants=st.sets(st.sampled_from(GRANTS), max_size=3))
     def grant(self, name: str, grants: set[str]) -> None:
@@ -297,7 +297,7 @@ def drive(machine: Delivery, chance: random.Random, steps: int) -> None:
         lambda: machine.grant(chance.choice(NAMES), some_grants()): 10,
         lambda: machine.delete(chance.choice(NAMES), chance.random() < 0.5): 5,
         lambda: machine.purge(chance.choice(NAMES)): 1,
-        lambda: machine.admit(chance.choice(NAMES), chance.choice((1, 1, 1, 2, 3, 4)), chance.randint(1, 6)): 15,
+        lambda: machine.admit(chance.choice(NAMES), chance.choice(STAGES), chance.randint(1, 6)): 15,
         window: 8,
         lambda: machine.key_trouble(chance.choice(NAMES), chance.random() < 0.4): 4,
         lambda: machine.time_passes(chance.choice((1, 400, 1000, 6000, -400, -20_000))): 10,

@@ -13,6 +13,7 @@ from raftsafe.node.store import commands as c
 from raftsafe.sidecar.files import tree
 from raftsafe.sidecar.settings import render_rules
 
+from ...fakes.plans import plan_of
 from .histories import GRANTS, HISTORY, KEY, OBSTACLES, PODS, History
 
 
@@ -165,7 +166,7 @@ async def test_a_deletion_withdraws_the_version_on_trial(tmp_path, is_deleted, w
     history.put()
     on_trial = history.put(canary=True)
     log = history.log
-    log.version(log.make(c.Admit, "shop/db", index=log.store.get("shop/db").index, wave=1, pod="shop/web"))
+    log.version(log.make(c.Advance, "shop/db", index=log.store.get("shop/db").index, plan=plan_of("shop/web")))
     assert on_trial in history.check()
     history.pod.stop()
     if is_deleted:

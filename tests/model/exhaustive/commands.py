@@ -9,18 +9,15 @@ from raftsafe.cli.commands.versions import _default_rollback_version
 from raftsafe.client.errors import ClientError
 from raftsafe.model.api import requests, routes
 from raftsafe.model.errors import Rejected, Retry
-from raftsafe.node.canaries.commands import audited_command
-from raftsafe.node.canaries.progress import Admission
-from raftsafe.node.canaries.startup import WorkloadStep
 from raftsafe.node.rotations import applier
 from raftsafe.node.store import commands
-from raftsafe.node.store.canary import OVER, FirstPod
 from raftsafe.node.store.rules import Action, Phase, state_of
+from raftsafe.node.store.verdict import Verdict
 from raftsafe.node.writes.committer import AuditEvent
 from raftsafe.node.writes.generated.steps import next_step
 
 from .intent import ALWAYS, Expected, Intent
-from .world import APPLICATION, APPLIER, DAY_MS, FIRST_POD, GRANT, HOUR_MS, NAME, World
+from .world import APPLIER, DAY_MS, GRANT, HOUR_MS, NAME, World
 
 PATTERNS = {"key": "bytes:16"}
 SCHEDULE = {"generate": PATTERNS, "rotate_every": "30d"}
@@ -46,6 +43,10 @@ class Done(NamedTuple):
     """It can leave nothing to try or to overlap, which cancels the change in progress."""
     no_canary: bool = False
     """The user has asked that all pods get its values at once."""
+    is_decision: bool = False
+    """The leader has changed the plan of a canary."""
+    verdict: Verdict | None = None
+    """The verdict with which the leader has ended a canary."""
 
 
 COMMANDS: dict[str, Callable] = {}
@@ -66,10 +67,6 @@ async def send(world: World, route, body=None, **more) -> dict:
 def skips_canary(intent: Intent, answer: dict) -> bool:
     """A canary over a version that the applier never released acts like a plain write."""
     return intent.applied is not None and answer.get("untried", False)
-
-
-def is_on_trial(answer: dict) -> bool:
-    return answer.get("in_progress", {}).get("canary") == "joined"
 
 
 # Writes of all fields
@@ -142,6 +139,7 @@ async def apply(world, intent, settings, canary=False, pause=False, repeat=False
     if repeat and (repeated is None or (canary and repeated.written["password"].startswith(TRUNCATED))):
         raise NotApplicable
     fields = {"password": repeated.written["password"] if repeat else world.new_value()}
+    tries_write = world.record is not None and state_of(world.record).phase is Phase.CANARY
     declared = requests.Declared(
         name=NAME, fields=fields, grants=(GRANT,), canary=asks_for_canary, pause=pause, **settings
     )
@@ -149,12 +147,13 @@ async def apply(world, intent, settings, canary=False, pause=False, repeat=False
     intent, wrote_values = intent.but(granted=True), answer["result"] in ("created", "updated")
     has_news = canary and not answer.get("nothing_to_try")
     leaves_step_on_trial = intent.trial is not None and answer["result"] == "unchanged"
-    if is_on_trial(answer) and not wrote_values:
+    continues_canary = answer.get("in_progress", {}).get("canary") == "continued"
+    if continues_canary and tries_write and not wrote_values:
         intent = intent.repeated(pause=pause)
-    elif is_on_trial(answer) or (has_news and wrote_values):
+    elif has_news and wrote_values:
         window = intent.kept_window_on_trial
         intent = intent.on_trial(Expected(fields, window), answer.get("untried", False), pause=pause)
-    elif answer.get("in_progress", {}).get("canary") == "continued" or leaves_step_on_trial:
+    elif continues_canary or leaves_step_on_trial:
         intent = intent.edited(lambda old: old._replace(written=fields))
     else:
         intent = intent.for_all_pods(Expected(fields, intent.kept_window))
@@ -194,14 +193,6 @@ async def apply_defective(world, intent):
     return undone_at_once(intent, declared.fields, answer)
 
 
-@command("patch a truncated certificate into the canary")
-async def patch_defective(world, intent):
-    if world.record is None or state_of(world.record).phase is not Phase.CANARY:
-        raise NotApplicable
-    fields = truncated_certificate(world)
-    return undone_at_once(intent, fields, await send(world, routes.PATCH_SECRET, requests.Patch(fields=fields)))
-
-
 @command("patch --canary a truncated certificate")
 async def patch_defective_with_canary(world, intent):
     body = requests.Patch(fields=truncated_certificate(world), canary=True)
@@ -230,7 +221,7 @@ async def patch_field(world, intent, field, no_canary=False):
         return await patch_with_canary(world, intent, field, asks=False)
     change = {field: world.new_value()}
     answer = await send(world, routes.PATCH_SECRET, requests.Patch(fields=change, no_canary=no_canary))
-    intent = intent.edited(lambda old: old._replace(written=old.written | change), only_trial=is_on_trial(answer))
+    intent = intent.edited(lambda old: old._replace(written=old.written | change))
     return Done(intent, Action.PATCH, answer, may_end_change=field == "key", no_canary=no_canary)
 
 
@@ -238,12 +229,11 @@ async def patch_field(world, intent, field, no_canary=False):
 @command("patch --canary key", field="key")
 @command("patch --canary --pause password", field="password", pause=True)
 async def patch_with_canary(world, intent, field, pause=False, asks=True):
-    """It joins a paused canary without ending the pause."""
     change = {field: world.new_value()}
     answer = await send(world, routes.PATCH_SECRET, requests.Patch(fields=change, canary=asks, pause=pause))
     expected = intent.newest._replace(written=intent.newest.written | change)
     action = Action.PATCH if skips_canary(intent, answer) else Action.PATCH_CANARY
-    intent = intent.on_trial(expected, answer.get("untried", False), pause=pause or intent.pause == "paused")
+    intent = intent.on_trial(expected, answer.get("untried", False), pause=pause)
     return Done(intent, action, answer, may_end_change=field == "key" and action is Action.PATCH)
 
 
@@ -370,60 +360,13 @@ async def promote(world, intent):
 @command("rollout undo")
 async def undo(world, intent):
     answer = await send(world, routes.UNDO, requests.Undo())
+    return Done(undone(intent), Action.UNDO, answer)
+
+
+def undone(intent: Intent) -> Intent:
     if intent.settled is None:  # the secret is deleted again, as it was before the canary
-        return Done(intent.but(settled=intent.before_deletion, trial=None, deleted=True), Action.UNDO, answer)
-    return Done(intent.but(trial=None), Action.UNDO, answer)
-
-
-@command("the store starts the next wave")
-async def next_wave(world, intent, has_hold=False):
-    record = world.record
-    canary = record and record.trying
-    if (
-        not canary
-        or record.deleted
-        or record.awaits_applier
-        or (not canary.pods and (record.attributes.window[0] or 0) > world.now_ms)
-    ):
-        raise NotApplicable
-    wave = canary.wave + 1 if canary.pods else 1
-    more = {1: {"pod": f"shop/{FIRST_POD}"}, 2: {"bound": 1 << 31}}.get(wave, {})
-    await world.commit(*audited_command(Admission(wave, **more), record, world.origin(), has_hold))
-    if wave == OVER:
-        return Done(intent.for_all_pods(intent.newest), Action.PROMOTE, world.audit[-1])
-    return Done(intent, None if wave == 1 and canary.is_paused else Action.NEXT_WAVE, world.audit[-1])
-
-
-async def admit_account(world, intent):
-    """The store lets new pods of the application start with the version on trial."""
-    record = world.record
-    step = Admission(record.trying.wave, account=f"shop/{APPLICATION}", restart_stage="first")
-    await world.commit(*audited_command(step, record, world.origin()))
-    return Done(intent, Action.NEXT_WAVE, world.audit[-1])
-
-
-async def admit_first_pod(world, intent):
-    """The store lets one new pod of the application start with the version on trial."""
-    record = world.record
-    first = FirstPod("shop/Deployment/web", f"shop/{APPLICATION}", 1, uid="first", steps=1)
-    step = WorkloadStep(Admission(record.trying.wave), (first,))
-    await world.commit(*audited_command(step, record, world.origin()))
-    return Done(intent, None if record.trying.is_paused else Action.NEXT_WAVE, world.audit[-1])
-
-
-async def admit_other_workload(world, intent):
-    """During a pause, the store gives the version to a pod of a second workload that reloads it."""
-    step = WorkloadStep(Admission(1), wave_pods=(f"shop/{FIRST_POD}", "shop/worker-0"))
-    await world.commit(*audited_command(step, world.record, world.origin()))
-    return Done(intent, None, world.audit[-1])
-
-
-async def admit_all_accounts(world, intent):
-    """The first workload has passed, and another is skipped."""
-    record = world.record
-    step = Admission(record.trying.wave, restart_stage="all", tried=True, skipped=(("shop/Deployment/old", "paused"),))
-    await world.commit(*audited_command(step, record, world.origin()))
-    return Done(intent, Action.NEXT_WAVE, world.audit[-1])
+        return intent.but(settled=intent.before_deletion, trial=None, deleted=True)
+    return intent.but(trial=None)
 
 
 # Rotations

@@ -72,6 +72,5 @@ class Intent:
         """A repeat of the value on trial neither ends its pause, nor asks for a second decision."""
         return self.but(pause=self.pause or ("paused" if pause else ""))
 
-    def edited(self, edit, *, only_trial: bool = False) -> Intent:
-        settled = self.settled if only_trial or self.settled is None else edit(self.settled)
-        return self.but(settled=settled, trial=self.trial and edit(self.trial))
+    def edited(self, edit) -> Intent:
+        return self.but(settled=self.settled and edit(self.settled), trial=self.trial and edit(self.trial))

@@ -3,12 +3,11 @@
 import json
 from typing import NamedTuple
 
-from raftsafe.node.delivery import policy
 from raftsafe.node.store.rules import Action, Fate, Phase, state_of
 
 from .commands import TRUNCATED, Done
 from .intent import Expected, Intent
-from .world import APPLICATION, NAME, PINNED_POD, PODS, SECOND_MS, Version, View
+from .world import NAME, PINNED_POD, PODS, SECOND_MS, Version, View
 
 COMPANIONS = (".previous", ".next")
 NOTICE_MS = 3600 * SECOND_MS
@@ -102,37 +101,6 @@ def no_canary_reaches_all_pods(step: Step) -> None:
         require(any(line.get("no_canary") for line in step.audit), "--no-canary is not audited")
 
 
-def paused_value_stays_in_one_pod(step: Step) -> None:
-    """Only a resume, or a command that ends or replaces the canary, changes that. No other canary is paused."""
-    after, is_paused = step.after, step.done.intent.pause == "paused"
-    if after.trial is None:
-        return
-    require(after.record.trying.is_paused == is_paused, "a pause is lost" if is_paused else "a canary pauses unasked")
-    if not is_paused:
-        return
-    web = (*PODS, *(f"web-{number}" for number in range(16)))
-    workers = ("worker-0", "worker-1")
-    for pods in (web, workers):
-        due = [policy.version_for(after.record, "shop", APPLICATION, pod, False, after.now_ms) for pod in pods]
-        require(sum(each.version == after.trial.number for each in due) <= 1, "a paused value reaches a second pod")
-    starts = policy.starts_on_trial(after.record, "shop", APPLICATION, 0, is_new=True, pod_uid="another")
-    require(not starts, "every new pod starts with a paused value")
-
-
-def new_value_waits_for_a_held_pod(step: Step) -> None:
-    """With `hold=yes`, no write gives a running pod a value that is only on trial."""
-    before = step.before
-    after = step.after
-    if before.trial is None or after.trial is None or not before.record.trying.has_hold:
-        return
-    if step.done.action is Action.ROTATE_NOW:
-        return  # it replaces the generated values in every pod at once
-    for_all_pods = set(after.settled.fields.values() if after.settled else ())
-    unverified = set(after.trial.fields.values()) - before.values - for_all_pods
-    for files in filter(None, after.files.values()):
-        require(unverified.isdisjoint(files.values()), "a value bypasses the hold")
-
-
 def old_values_return_only_on_request(step: Step) -> None:
     intent, done = step.intent_before, step.done
     returned = step.after.values & intent.gone
@@ -178,32 +146,6 @@ def pods_lose_the_secret_only_on_request(step: Step) -> None:
             require(not has_settled or (may_try and trial_has_expired), "a pod loses the secret unasked")
         else:
             require(has_settled or (may_try and has_trial), "a pod keeps a secret that it should lose")
-
-
-def service_account_is_admitted_for_one_version(step: Step) -> None:
-    before, after = (view.record and view.record.trying for view in (step.before, step.after))
-    if (record := step.after.record) and record.skipped:
-        require(record.version == step.before.record.version, "a version inherits the skipped workloads of another")
-    if after and (after.has_restarts or after.restart_stage or after.tried):
-        require(before and before.version == after.version, "new pods start with a version that nobody admitted")
-    elif before and before.has_restarts and after and step.report.get("canary") == "cancelled":
-        is_replaced = after.before > before.version or step.before.record.deleted
-        require(is_replaced, "pods that started with a discarded version keep it in their files")
-
-
-def canary_keeps_its_pods(step: Step) -> None:
-    if (
-        step.report.get("canary") in ("continued", "joined")
-        and step.done.action not in (Action.NEXT_WAVE, None)
-        and step.intent_before.applied is None
-    ):
-        for pod in PODS:
-            was_in, is_in = (view.files[pod] == view.trial.fields for view in (step.before, step.after))
-            can_tell = all(
-                view.files[pod] and view.settled and view.settled.fields != view.trial.fields
-                for view in (step.before, step.after)
-            )
-            require(was_in == is_in or not can_tell, "a canary that continues changes its pods")
 
 
 def applications_get_only_what_the_applier_has_confirmed(step: Step) -> None:
@@ -273,7 +215,7 @@ def kept_values_are_not_rotated_unannounced(step: Step) -> None:
 
 def changes_are_audited(step: Step) -> None:
     before, after = step.before.record, step.after.record
-    if before is after:
+    if before is after or (step.done.is_decision and step.before.files == step.after.files and not step.audit):
         return
     lines = [line for line in step.audit if line.get("secret") == NAME and line["version"] is not None]
     require(lines, "a change has no audit line")
@@ -308,7 +250,7 @@ def the_table_is_followed(step: Step) -> None:
     has_ended = step.done.may_end_change and observed is Fate.CANCELLED
     require(observed is expected or has_ended, "the answer differs from the table")
     has_canary = step.after.trial is not None
-    if step.report.get("canary") in ("continued", "joined", "paused", "finished"):
+    if step.report.get("canary") in ("continued", "paused", "finished"):
         require(has_canary == (step.report["canary"] != "finished"), "the answer misreports the canary")
 
 
@@ -318,13 +260,9 @@ CHECKS = (
     only_its_user_changes_always_canary,
     required_canary_is_skipped_only_on_request,
     no_canary_reaches_all_pods,
-    paused_value_stays_in_one_pod,
-    new_value_waits_for_a_held_pod,
     old_values_return_only_on_request,
     now_replaces_every_generated_value,
     pods_lose_the_secret_only_on_request,
-    canary_keeps_its_pods,
-    service_account_is_admitted_for_one_version,
     applications_get_only_what_the_applier_has_confirmed,
     applier_keeps_accepting_what_applications_use,
     defective_canary_reaches_no_pod,

@@ -4,32 +4,43 @@ import dataclasses
 import functools
 from collections import Counter
 
+from raftsafe.model.levels import Level
+from raftsafe.node.store.canary import FirstPod
+from raftsafe.node.store.levels import NEWEST
 from raftsafe.node.store.rules import Action, Phase, state_of
 
-from . import commands
+from . import canary_invariants, canary_steps, commands
 from .commands import COMMANDS, FAR_MS, OVERLAP, REFUSALS, SCHEDULE, TRIED
 from .intent import Intent
 from .invariants import CHECKS, Step, Violation
-from .world import HOUR_MS, SECOND_MS, View, World, audit_lines
+from .world import FIRST_POD, HOUR_MS, SECOND_MS, View, World, audit_lines
 
-WAVE, STEP = "the store starts the next wave", "the store takes the next rotation step"
+ADVANCE, STEP = "the store advances the canary", "the store takes the next rotation step"
 CONFIRM, RESUME = "the applier confirms", "rollout resume"
 MARK = "patch --always-canary"
+BLOCK, FAIL, RISE = "the store finds the canary blocked", "the first pod fails", "the storage level rises"
+RESTART = "the store restarts the worker"
+_admit = functools.partial(functools.partial, canary_steps.admit_before_upgrade)
 SETUP = {
     "patch --applier": commands.set_applier,
     "put with a schedule": functools.partial(commands.put, settings=SCHEDULE),
     "put with a schedule and canaries": functools.partial(commands.put, settings=SCHEDULE | TRIED),
     "put with overlap and canaries": functools.partial(commands.put, settings=OVERLAP | TRIED),
     "put --not-before": functools.partial(commands.put, settings=OVERLAP, starts_in=FAR_MS),
+    "put --canary --not-before without overlap": functools.partial(
+        commands.put, canary=True, settings=SCHEDULE | TRIED, starts_in=FAR_MS
+    ),
     "put --expires": functools.partial(commands.put, settings=OVERLAP, ends_in=HOUR_MS),
-    "admit a service account": commands.admit_account,
-    "admit a first pod": commands.admit_first_pod,
-    "a wave with hold=yes": functools.partial(commands.next_wave, has_hold=True),
-    "admit another workload": commands.admit_other_workload,
-    "admit all service accounts": commands.admit_all_accounts,
+    "the store plans the canary": canary_steps.plan_canary,
+    RESTART: canary_steps.restart_worker,
+    "0.11.0 admits a pod": _admit(wave=1, pod=f"shop/{FIRST_POD}"),
+    "0.11.0 admits all pods": _admit(wave=3),
+    "0.11.0 admits a new pod": _admit(wave=1, first_pods=(FirstPod("shop/Deployment/worker", "shop/app", 1, uid="a"),)),
 }
 """Commands that only lead to a starting state."""
 BACKUP = "take a backup"
+UPGRADED = "the store is below the level PLANS"
+"""This can only be the first step."""
 
 _ROTATING = ["put --generate", STEP]
 _CANARY = ["put --generate", "apply with canary"]
@@ -39,59 +50,66 @@ STATES = {
     "idle": ["put", "put"],
     "idle, with a schedule": ["put with a schedule"],
     "idle, after a rotation with overlap": [*_ROTATING, STEP, STEP, STEP],
-    "canary without a pod": _CANARY,
-    "canary in wave 1": [*_CANARY, WAVE],
-    "canary in wave 2": [*_CANARY, WAVE, WAVE],
-    "canary in wave 3": [*_CANARY, WAVE, WAVE, WAVE],
-    "canary in a first pod": [*_CANARY, "admit a first pod"],
-    "rotation step in a first pod": [*_PROMOTING, "admit a first pod"],
-    "canary with a hold": [*_CANARY, "admit a first pod", "a wave with hold=yes"],
-    "rotation step with a hold": ["put with overlap and canaries", STEP, "a wave with hold=yes"],
-    "canary at startup": [*_CANARY, "admit a service account"],
-    "canary at startup, after its waves": [*_CANARY, WAVE, WAVE, "admit a service account"],
-    "canary at startup, in all workloads": [*_CANARY, "admit a service account", "admit all service accounts"],
-    "canary at startup that was undone": [*_CANARY, "admit a service account", "rollout undo"],
-    "rotation step in a canary at startup": [*_PROMOTING, "admit a service account"],
-    "canary of a written value": ["put", "put --canary", WAVE],
+    "canary without a plan": _CANARY,
+    "planned canary": [*_CANARY, "the store plans the canary"],
+    "canary in a first pod": [*_CANARY, ADVANCE],
+    "canary in two workloads": [*_CANARY, ADVANCE, RESTART],
+    "blocked canary": [*_CANARY, BLOCK],
+    "blocked canary that has lost its first pod": [*_CANARY, ADVANCE, BLOCK],
+    "released canary": [*_CANARY, ADVANCE, ADVANCE],
+    "canary that has passed": [*_CANARY, ADVANCE, ADVANCE, ADVANCE],
+    "canary that no pod reads": [*_CANARY, "the store finds that no pod reads the value"],
+    "canary that has failed": [*_CANARY, ADVANCE, FAIL],
+    "canary that has failed after its release": [*_CANARY, ADVANCE, ADVANCE, FAIL],
+    "canary that has continued": [*_CANARY, ADVANCE, "rotate --now"],
+    "released rotation step": [*_PROMOTING, ADVANCE, ADVANCE],
+    "upgraded, canary in a first pod": [UPGRADED, *_CANARY, ADVANCE],
+    "upgraded, released canary": [UPGRADED, *_CANARY, ADVANCE, ADVANCE],
+    "upgraded, rotation step in a first pod": [UPGRADED, *_PROMOTING, ADVANCE],
+    "upgraded, paused canary": [UPGRADED, *_PAUSED, ADVANCE],
+    "upgraded in wave 1": [UPGRADED, *_CANARY, "0.11.0 admits a pod"],
+    "upgraded in wave 3": [UPGRADED, *_CANARY, "0.11.0 admits a pod", "0.11.0 admits all pods"],
+    "upgraded with a restarted pod": [UPGRADED, *_CANARY, "0.11.0 admits a new pod"],
+    "risen during a canary": [UPGRADED, *_CANARY, ADVANCE, RISE],
+    "canary of a written value": ["put", "put --canary", ADVANCE],
     "canary that starts later": ["put --generate", "put --canary --generate --not-before"],
-    "canary after a deletion": [*_CANARY, "delete", "apply with canary", WAVE],
-    "canary that was undone": [*_CANARY, WAVE, "rollout undo"],
+    "canary after a deletion": [*_CANARY, "delete", "apply with canary", ADVANCE],
+    "canary that was undone": [*_CANARY, ADVANCE, "rollout undo"],
     "canary of a defective certificate": ["put --generate", "put --canary a truncated certificate"],
     "first version with a defective certificate": ["put --canary a truncated certificate"],
-    "paused canary": ["put", "put --canary --pause", WAVE, "admit a first pod"],
-    "paused canary that has joined a rotation step": [*_PROMOTING, WAVE, "patch --canary --pause password"],
-    "paused canary with an applier": ["put --generate", "patch --applier", "apply with a pause", CONFIRM, WAVE],
-    "paused canary in two workloads": [*_PAUSED, WAVE, "admit another workload"],
-    "resumed canary in two workloads": [*_PAUSED, WAVE, "admit another workload", RESUME],
-    "resumed canary in wave 2": [*_PAUSED, WAVE, RESUME, WAVE],
+    "paused canary": ["put", "put --canary --pause", ADVANCE],
+    "paused canary during a rotation": [*_ROTATING, "patch --canary --pause password", ADVANCE],
+    "paused canary with an applier": ["put --generate", "patch --applier", "apply with a pause", CONFIRM, ADVANCE],
+    "paused canary in two workloads": [*_PAUSED, ADVANCE, RESTART],
+    "resumed canary in two workloads": [*_PAUSED, ADVANCE, RESTART, RESUME],
+    "resumed canary that is released": [*_PAUSED, ADVANCE, RESUME, ADVANCE],
     "rotation step next": _ROTATING,
     "rotation step previous": [*_ROTATING, STEP],
     "rotation waiting for its overlap": [*_ROTATING, STEP, STEP],
-    "rotation cleanup": [*_PROMOTING, WAVE, "rollout undo"],
-    "rotation in a canary, without overlap": ["put with a schedule and canaries", STEP, WAVE],
-    "rotation step next in a canary": ["put with overlap and canaries", STEP, WAVE],
-    "rotation step previous in a canary": [*_PROMOTING, WAVE],
-    "rotation paused by a canary": [*_ROTATING, "apply with canary", WAVE],
+    "rotation cleanup": [*_PROMOTING, ADVANCE, "rollout undo"],
+    "rotation in a canary, without overlap": ["put with a schedule and canaries", STEP, ADVANCE],
+    "rotation step next in a canary": ["put with overlap and canaries", STEP, ADVANCE],
+    "rotation step previous in a canary": [*_PROMOTING, ADVANCE],
+    "rotation paused by a canary": [*_ROTATING, "apply with canary", ADVANCE],
     "idle, with an applier": ["put --generate", "patch --applier"],
     "rotation waiting for its applier": ["put --generate", "patch --applier", STEP],
     "canary without overlap, with an applier": [
         "put --generate",
         "patch --applier",
         STEP,
-        "put --canary --generate --not-before",
-        "patch --overlap never",
+        "put --canary --not-before without overlap",
     ],
-    "canary with an applier": ["put --generate", "patch --applier", "put --canary --generate", CONFIRM, WAVE],
+    "canary with an applier": ["put --generate", "patch --applier", "put --canary --generate", CONFIRM, ADVANCE],
     "always-canary": ["put", "put --always-canary", "rollout promote"],
     "always-canary, with a schedule": ["put --generate", MARK],
-    "always-canary, in wave 1": ["put --generate", MARK, "apply", WAVE],
-    "always-canary, in a rotation step": ["put --generate", MARK, STEP, WAVE],
+    "always-canary, in a first pod": ["put --generate", MARK, "apply", ADVANCE],
+    "always-canary, in a rotation step": ["put --generate", MARK, STEP, ADVANCE],
     "always-canary, after an undo": ["put", "put --always-canary", "rollout undo"],
     "always-canary, with an applier": ["put --generate", "patch --applier", MARK, "put --generate"],
     "always-canary, deleted": ["put", MARK, "delete"],
     "always-canary, set since the backup": ["put", BACKUP, MARK],
     "deleted": ["put --generate", "delete"],
-    "deleted during a canary": [*_CANARY, WAVE, "delete"],
+    "deleted during a canary": [*_CANARY, ADVANCE, "delete"],
     "deleted during a rotation": [*_ROTATING, "delete"],
     "not yet valid": ["put --not-before"],
     "expired": ["put --expires", "40 days pass"],
@@ -135,7 +153,7 @@ class Search:
                 if name == BACKUP:
                     world.take_backup()
                     world.intent_of_backup = intent
-                else:
+                elif name != UPGRADED:
                     intent = await self._run((COMMANDS | SETUP)[name], intent, world.view())
         except Violation as violation:
             self.findings.note(violation.args[0], (state,))
@@ -151,9 +169,8 @@ class Search:
             self.findings.sequences += 1
             try:
                 after = await self._run(command, intent, before)
-                is_unchanged = (
-                    world.record is before.record and after == intent and world.now_ms <= saved.now_ms + SECOND_MS
-                )
+                is_unchanged = world.record is before.record and world.store.level == before.level
+                is_unchanged = is_unchanged and after == intent and world.now_ms <= saved.now_ms + SECOND_MS
                 await self._check_that_it_rotates_again(after)
             except REFUSALS:
                 assert world.record is before.record, "a refused command has changed the secret"
@@ -171,8 +188,9 @@ class Search:
         world.now_ms += SECOND_MS
         done = await command(world, intent)
         step = Step(before, intent, done, world.view(), world.audit)
-        for check in CHECKS:
+        for check in (*CHECKS, *canary_invariants.CHECKS):
             check(step)
+        world.deliver(step.after)
         if done.action is not None and before.record is not None:
             self.findings.applied.add((state_of(before.record).phase, done.action))
         return _remembered(step)
@@ -191,7 +209,7 @@ class Search:
             now = world.view()
             if now.trial is None and not now.settled.rotation.step and now.settled.fields["key"] not in view.values:
                 break
-            on_trial = RESUME if intent.pause == "paused" else WAVE
+            on_trial = RESUME if intent.pause == "paused" else ADVANCE
             try:
                 intent = await self._run(
                     COMMANDS[CONFIRM if now.record.applying else on_trial if now.trial else STEP], intent, now
@@ -216,8 +234,10 @@ def _shape(view: View) -> tuple:
 
     canary = view.record.trying
     applier = bool(view.record.attributes.applier), bool(view.record.applying), view.record.awaits_applier
-    stage = canary and (canary.wave, bool(canary.pods), canary.contents, canary.is_paused)
-    return tuple(map(of_version, view.versions)), applier, stage
+    plan = canary and canary.plan
+    progress = plan and (bool(plan.participants[0].pod), bool(plan.released_ms), plan.is_blocked)
+    stage = canary and (canary.wave, canary.has_admitted, progress, canary.contents, canary.is_paused)
+    return tuple(map(of_version, view.versions)), applier, stage, view.level
 
 
 def _remembered(step: Step) -> Intent:
@@ -240,6 +260,6 @@ def _remembered(step: Step) -> Intent:
 
 async def search(state: str, depth: int) -> Findings:
     with audit_lines() as lines:
-        run = Search(World(lines))
+        run = Search(World(lines, Level.ALWAYS_CANARY if UPGRADED in STATES[state] else NEWEST))
         await run.from_state(state, depth)
     return run.findings

@@ -4,13 +4,14 @@ import re
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from raftsafe.model.attributes import Attributes
-from raftsafe.node.store import canary_requirement, canary_transitions
+from raftsafe.node.store import canary_requirement, canary_transitions, records
 from raftsafe.node.store.canary import Canary
 from raftsafe.node.store.rules import TABLE, Action, Fate, Phase, Row
 
-from .search import BACKUP, CONFIRM, MARK, STATES, STEP, WAVE, Findings, search
+from .search import ADVANCE, BACKUP, CONFIRM, MARK, STATES, STEP, Findings, search
 
 PAGE = Path(__file__).parents[3] / "docs" / "internals" / "rare-cases.md"
 REPEAT_WITH_PAUSE = "apply the newest password with a pause"
@@ -66,16 +67,16 @@ async def test_edit_continues_a_restored_rotation_that_lacks_a_login_in_use(step
 
 
 @pytest.mark.parametrize(
-    "sequence", [[], ["delete"], ["delete", "undelete"], ["rotate --now"], ["patch password", "rollout resume"]]
+    "sequence", [[], ["delete"], ["delete", "undelete"], ["rotate --now"], ["rotate --now", "rollout resume"]]
 )
 async def test_every_command_keeps_the_invariants_later_in_a_pause(sequence, monkeypatch):
-    monkeypatch.setitem(STATES, "later", ["put --generate", "apply with a pause", WAVE, BACKUP, *sequence])
+    monkeypatch.setitem(STATES, "later", ["put --generate", "apply with a pause", ADVANCE, BACKUP, *sequence])
     assert (await search("later", depth=1)).shortest == {}
 
 
 @pytest.mark.parametrize("sequence", [["delete", REPEAT_WITH_PAUSE], [REPEAT_WITH_PAUSE, "patch to stop generating"]])
 async def test_every_command_keeps_the_invariants_after_a_repeat_with_a_pause_in_a_rotation(sequence, monkeypatch):
-    monkeypatch.setitem(STATES, "repeated", [*STATES["rotation step in a first pod"], BACKUP, *sequence])
+    monkeypatch.setitem(STATES, "repeated", [*STATES["rotation step previous in a canary"], BACKUP, *sequence])
     assert (await search("repeated", depth=1)).shortest == {}
 
 
@@ -89,26 +90,41 @@ async def test_every_command_keeps_the_invariants_after_a_put_has_kept_the_windo
 
 
 async def test_search_reports_an_edit_that_ends_a_pause(monkeypatch):
-    monkeypatch.setattr(canary_transitions, "_pause", lambda _running, put: "paused" if put.pause else "")
-    assert list((await search("paused canary", depth=1)).shortest) == ["a pause is lost"]
+    monkeypatch.setattr(canary_transitions, "carry_over", lambda _before, record, *_: record)
+    findings = await search("paused canary in two workloads", depth=1)
+    assert "a pause is lost" in findings.shortest
 
 
-async def test_search_reports_a_pause_that_takes_over_many_pods(monkeypatch):
-    monkeypatch.setattr(Canary, "is_too_wide_to_pause", False)
-    assert list((await search("canary in wave 2", depth=1)).shortest) == ["a paused value reaches a second pod"]
+async def test_search_reports_the_release_of_a_paused_canary(monkeypatch):
+    advance = canary_transitions.advance
+
+    def ignoring_the_pause(record, *more):
+        advanced = advance(replace(record, canary=replace(record.canary, pause="")), *more)
+        return replace(advanced, canary=replace(advanced.canary, pause=record.canary.pause))
+
+    monkeypatch.setattr(canary_transitions, "advance", ignoring_the_pause)
+    assert list((await search("paused canary", depth=1)).shortest) == ["a paused canary is released"]
 
 
-async def test_search_reports_a_canary_that_loses_its_pods(monkeypatch):
-    monkeypatch.setattr(canary_transitions, "carry_over", lambda _before, record: record)
-    findings = await search("canary in wave 1", depth=1)
-    assert findings.shortest == {"a canary that continues changes its pods": ("canary in wave 1", "rotate --now")}
+async def test_search_reports_a_new_canary_that_keeps_a_discarded_version_in_its_pods(monkeypatch):
+    monkeypatch.setattr(canary_transitions, "must_undo_first", lambda *_: False)
+    assert "a pod is due an older version" in (await search("canary in a first pod", depth=1)).shortest
 
 
-@pytest.mark.parametrize("state", ["canary with a hold", "rotation step with a hold"])
-async def test_search_reports_a_write_that_bypasses_a_hold(state, monkeypatch):
-    assert (await search(state, depth=1)).shortest == {}
-    monkeypatch.setattr(Canary, "would_bypass_hold", False)
-    assert list((await search(state, depth=1)).shortest) == ["a value bypasses the hold"]
+async def test_search_reports_a_version_that_inherits_a_plan(monkeypatch):
+    monkeypatch.setattr(Canary, "without_restarts", lambda canary: canary)
+    assert "a version inherits a plan" in (await search("planned canary", depth=1)).shortest
+
+
+async def test_search_reports_a_version_that_settles_without_a_verdict(monkeypatch):
+    settle = canary_transitions.settle
+    monkeypatch.setattr(canary_transitions, "settle", lambda *given: replace(settle(*given), verdict=None))
+    assert list((await search("released canary", depth=1)).shortest) == ["a version settles without a verdict"]
+
+
+async def test_search_reports_a_history_that_drops_verdicts(monkeypatch):
+    monkeypatch.setattr(records, "abridged", lambda _verdict: None)
+    assert list((await search("canary that has passed", depth=1)).shortest) == ["the history loses a verdict"]
 
 
 async def test_search_reports_a_rotation_that_skips_a_required_canary(monkeypatch):

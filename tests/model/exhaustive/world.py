@@ -22,6 +22,7 @@ from raftsafe.node.backup import header
 from raftsafe.node.delivery import policy
 from raftsafe.node.kube.reviews import User
 from raftsafe.node.store import commands
+from raftsafe.node.store.levels import NEWEST
 from raftsafe.node.store.store import Store
 from raftsafe.node.writes.committer import AuditEvent, Committer
 
@@ -33,7 +34,7 @@ APPLICATION, APPLIER = "app", "applier"
 """Service accounts."""
 FIRST_POD, SECOND_POD, PINNED_POD = "first", "second", "pinned"
 PODS = (FIRST_POD, SECOND_POD, PINNED_POD)
-"""The pod of the first wave, one that waits for a later wave, and one that is never in a canary."""
+"""The first pod of a workload that reloads, another pod of it, and one that has read the secret at startup."""
 SECOND_MS, HOUR_MS, DAY_MS = 1000, 3_600_000, 86_400_000
 HANDLERS = {
     routes.PUT_SECRET.action: secrets.put,
@@ -73,6 +74,9 @@ class View(NamedTuple):
     released: frozenset[bytes] = frozenset()
     """The values that pods outside a canary keep while a newer version waits for the applier."""
     released_on_trial: frozenset[bytes] = frozenset()
+    due: dict[str, int] | None = None
+    """The number of the version in `files`, for each pod that has any."""
+    level: int = NEWEST
 
     @property
     def versions(self) -> list[Version]:
@@ -86,6 +90,7 @@ class View(NamedTuple):
 class Saved(NamedTuple):
     snapshot: list[bytes]
     now_ms: int
+    highest: dict[str, int]
 
 
 @dataclasses.dataclass
@@ -129,10 +134,12 @@ def audit_lines() -> Iterator[list[dict]]:
 
 
 class World:
-    def __init__(self, audit: list[dict]) -> None:
+    def __init__(self, audit: list[dict], level: int = NEWEST) -> None:
         self.audit = audit
         self.now_ms = 1_800_000_000_000
-        self.node = Node()
+        self.highest = dict.fromkeys(PODS, 0)
+        """The highest version that each pod has had."""
+        self.node = Node(level=level)
         self.node.clock.wall_ms = lambda: self.now_ms
         self.store: Store = self.node.store
         self.api = AdminApi(self.node.services, RequestLimits())
@@ -147,7 +154,6 @@ class World:
         """Replaces the wait for a namespace's turn, which depends on real time."""
 
     async def start(self) -> None:
-        await self.node.raft.raise_level()
         recovery_key = base64.b64encode(self.node.sealing.public)
         await self.request(routes.PUT_SECRET, requests.Put(fields={"key": recovery_key}), name=header.RECOVERY_KEY)
 
@@ -156,12 +162,13 @@ class World:
         return b"written-%09d" % self._written
 
     def save(self) -> Saved:
-        return Saved(list(self.store.capture()), self.now_ms)
+        return Saved(list(self.store.capture()), self.now_ms, self.highest)
 
     def load(self, saved: Saved) -> None:
         """Go back to a saved state. It passes through a snapshot, so nothing can depend on what a snapshot omits."""
         self.store.adopt(Store.load(saved.snapshot))
         self.node.raft.index, self.now_ms = self.store.index, saved.now_ms
+        self.highest = saved.highest
         self.node.raft.proposed.clear()
         if len(self._decrypted) > 10_000:
             self._decrypted.clear()
@@ -195,7 +202,7 @@ class World:
     def origin(self) -> commands.Origin:
         return commands.node_origin(self.node.clock, "safe-0")
 
-    async def commit(self, command: commands.Command, event: AuditEvent) -> None:
+    async def commit(self, command: commands.Command, event: AuditEvent | None) -> None:
         """Commit a step as the leader's tasks do. Raises Rejected."""
         result = await self._committer.commit(command, event)
         if not result.ok:
@@ -212,24 +219,30 @@ class World:
         return self._decrypted[version.write_id]
 
     def view(self) -> View:
-        record = self.record
+        record, level = self.record, self.store.level
         if record is None:
-            return View(None, None, None, dict.fromkeys(PODS), self.now_ms)
+            return View(None, None, None, dict.fromkeys(PODS), self.now_ms, due={}, level=level)
         undeleted = msgspec.structs.replace(record, deleted=False) if record.deleted else record
-        outside = policy.canary_version(undeleted, "shop", PINNED_POD, pinned=True)
+        outside = undeleted.settled()
         settled = None if outside.deleted else self._version(outside)
         trial = None if record.trying is None else self._version(record)
-        applier_files = self._files(record, APPLIER, APPLIER) if record.attributes.applier else None
-        files = {pod: self._files(record, pod) for pod in PODS}
+        for_applier = self._due(record, APPLIER, APPLIER) if record.attributes.applier else None
+        applier_files = for_applier and self.fields_of(for_applier)
+        due = {pod: self._due(record, pod) for pod in PODS}
+        files = {pod: version and self.fields_of(version) for pod, version in due.items()}
+        numbers = {pod: version.version for pod, version in due.items() if version}
         kept = (record.released(), record.released_trial()) if record.awaits_applier else ()
         released = (frozenset(self.fields_of(one).values() if one and one.version else ()) for one in kept)
-        return View(record, settled, trial, files, self.now_ms, applier_files, *released)
+        return View(record, settled, trial, files, self.now_ms, applier_files, *released, due=numbers, level=level)
+
+    def deliver(self, view: View) -> None:
+        self.highest = {pod: max(version, view.due.get(pod, 0)) for pod, version in self.highest.items()}
 
     def _version(self, record) -> Version:
         return Version(record.version, self.fields_of(record), record.attributes, record.rotation)
 
-    def _files(self, record, pod: str, account: str = APPLICATION) -> dict[str, bytes] | None:
-        due = policy.version_for(record, "shop", account, pod, pod == PINNED_POD, self.now_ms)
-        return (
-            None if not due.version or not policy.is_allowed(due, "shop", account, self.now_ms) else self.fields_of(due)
-        )
+    def _due(self, record, pod: str, account: str = APPLICATION):
+        in_pod = self.highest.get(pod, 0)
+        on_trial = policy.gets_trial(record, f"shop/{pod}", pod, in_pod, can_change=pod != PINNED_POD)
+        due = policy.version_for(record, "shop", account, self.now_ms, on_trial=on_trial)
+        return due if due.version and policy.is_allowed(due, "shop", account, self.now_ms) else None

@@ -342,7 +342,7 @@ def snapshot_without_the_first_pod() -> Any:
     def capture(state: Any, keys: Any) -> Iterator[bytes]:
         bare = copy.copy(state)
         bare.records = {
-            name: replace(record, canary=record.canary and replace(record.canary, pods=()))
+            name: replace(record, canary=record.canary and replace(record.canary, stored_plan=None))
             for name, record in state.records.items()
         }
         return original(bare, keys)

@@ -1,24 +1,25 @@
-"""Canaries in the simulated store. Any node that believes it leads decides puts, waves and undos from its own copy. All
-versions that any node has held must form one history, in which no pod returns to an older version.
+"""Canaries in the simulated store. Any node that believes it leads decides puts, plans and verdicts from its own copy.
+All versions that any node has held must form one history, in which no pod returns to an older version.
 """
 
 import itertools
 from typing import Any
 
-from raftsafe.node.delivery import policy
+from raftsafe.model.canaries import Cause
 from raftsafe.node.store import commands, levels
-from raftsafe.node.store.canary import POD_NUMBERS
 from raftsafe.node.store.command_bytes import encode
 from raftsafe.node.store.commands import RID_SIZE
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
+from raftsafe.node.store.verdict import Undone
 
+from ...fakes.plans import passed, plan_of, released, version_in
 from .machine import put_command
 from .world import World
 
 KEY = "tried"
 NAME = f"sim/{KEY}"
-PODS = tuple(f"web-{number}" for number in range(8))
+PODS = tuple(f"sim/web-{number}" for number in range(8))
 
 
 class Rotator:
@@ -51,17 +52,13 @@ class Rotator:
         if record is None or record.trying is None or rng.random() < 0.1:
             return put_command(origin["rid"], KEY, b"%d" % self._serial, canary=rng.random() < 0.9)
         if rng.random() < 0.15:
-            return commands.Undo(**origin, name=NAME, if_version=record.version, why="not well")
-        if not record.trying.pods:
-            return commands.Admit(**origin, name=NAME, index=record.index, wave=1, pod=f"sim/{rng.choice(PODS)}")
-        if record.trying.restart_stage != "all" and rng.random() < 0.3:
-            first = {"account": "sim/web", "restart_stage": "first"}
-            others = {"restart_stage": "all", "tried": True, "skipped": (("sim/Deployment/old", "paused"),)}
-            stage: dict[str, Any] = others if record.trying.accounts else first
-            return commands.Admit(**origin, name=NAME, index=record.index, wave=record.trying.wave, **stage)
-        return commands.Admit(
-            **origin, name=NAME, index=record.index, wave=record.trying.wave + 1, bound=rng.randrange(POD_NUMBERS)
-        )
+            verdict = Undone(Cause.CRASHED)
+            return commands.Undo(**origin, name=NAME, if_version=record.version, why="not well", verdict=verdict)
+        plan = record.trying.plan
+        if plan is not None and plan.released_ms:
+            return commands.Settle(**origin, name=NAME, index=record.index, verdict=passed(plan.participants[0].pod))
+        plan = plan_of(rng.choice(PODS)) if plan is None else released(plan)
+        return commands.Advance(**origin, name=NAME, index=record.index, plan=plan)
 
     def _look(self) -> None:
         for node in self.world.nodes.values():
@@ -73,14 +70,16 @@ class Rotator:
         """At the end."""
         self._look()
         records = [record for _, record in sorted(self._seen.items())]
-        due = [[policy.canary_version(record, "sim", pod).version for pod in PODS] for record in records]
+        due = [[version_in(record, pod).version for pod in PODS] for record in records]
         for record, versions in zip(records, due, strict=True):
             if (canary := record.canary) is None:
                 continue
-            step = "undone" if canary.undone else f"wave {canary.wave}"
+            step = "undone" if canary.undone else "released" if canary.plan and canary.plan.released_ms else "first pod"
             self.world.counts[step] = self.world.counts.get(step, 0) + 1
-            if step == "wave 1":
-                assert versions.count(record.version) <= 1, f"more than one pod in the first wave: {canary}"
+            if step == "first pod":
+                assert versions.count(record.version) <= 1, f"more than one pod before the release: {canary}"
+            if canary.undone and (tried := record.find(canary.version)) is not None:
+                assert isinstance(tried.verdict, Undone), f"undone without a verdict: {canary}"
             if canary.undone and (base := record.find(canary.before)) is not None:
                 assert record.sealed == base.sealed, f"undone to another value than the one before: {canary}"
         for before, after in itertools.pairwise(due):

@@ -10,13 +10,16 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from msgspec import UNSET
 
 from raftsafe.model.attributes import KEPT, RECIPE
+from raftsafe.model.canaries import Cause, Gap, Waiver
 from raftsafe.model.levels import Level
 from raftsafe.node.store import commands as c
 from raftsafe.node.store.command_bytes import encode
 from raftsafe.node.store.levels import NEWEST, RELEASES
 from raftsafe.node.store.rotation import Rotation
 from raftsafe.node.store.store import Store
+from raftsafe.node.store.verdict import Undone, Untried, Verdict, abridged
 
+from ...fakes.plans import participant, passed, plan_of, released
 from ...fakes.records import built
 from .model import LIMITS, Model, shown, weigh_all
 
@@ -33,11 +36,27 @@ ACTOR = "model"
 GENERATE = {"generate": {"k": "bytes:1"}}
 RECIPES = st.sampled_from([GENERATE, GENERATE | {"overlap": "1s", "rotate_every": "1s"}])
 ROTATIONS = st.builds(Rotation, TIMES, st.sampled_from(["", "next", "previous"]), TIMES)
+PLANS = st.sampled_from(
+    [
+        plan_of(participant()),
+        plan_of("a/web-0", "a/worker-0", partners=(("a/c", 2),)),
+        plan_of(participant(obstacle=Gap.PAUSED), is_blocked=True),
+        released(plan_of("a/web-0")),
+    ]
+)
+GAPS = (("a/Job/one", Gap.JOB), ("a/Job/two", Gap.JOB))
+VERDICTS = st.sampled_from([passed(gaps=GAPS), Untried(Waiver.NO_READER, gaps=GAPS)])
+LATE = st.sampled_from([0, 0, 0, 0, 1])
+"""How far the index that a leader has seen is behind."""
 
 
 def filled(machine: StoreMachine) -> bool:
     """On an empty store all but put have one boring answer."""
     return bool(machine.model.secrets)
+
+
+def has_canary(machine: StoreMachine) -> bool:
+    return any(record.trying for record in machine.store.canaries())
 
 
 class StoreMachine(RuleBasedStateMachine):
@@ -306,6 +325,7 @@ class NewestStoreMachine(StoreMachine):
     def __init__(self) -> None:
         super().__init__()
         self.authors: dict[tuple[str, int], str] = {}
+        self.verdicts: dict[tuple[str, int], Verdict] = {}
 
     def common(self, t: int) -> dict[str, Any]:
         return super().common(t) | {"actor": f"writer {len(self.sent)}"}
@@ -353,15 +373,58 @@ class NewestStoreMachine(StoreMachine):
         name = self.name(pick)
         self.run(c.Resume(name=name, if_version=self.below(name, guard), **self.common(t)))
 
+    def on_trial(self, pick: int) -> Any:
+        records = [record for record in self.store.canaries() if record.trying]
+        return records[pick % len(records)]
+
+    def decide(self, kind: Any, pick: int, t: int, late: int, **decision: Any) -> Any:
+        """Send a leader's decision, and return the record if that has changed it."""
+        old = self.on_trial(pick)
+        self.run(kind(name=old.name, index=old.index - late, **decision, **self.common(t)))
+        record = self.store.get(old.name)
+        releases_pause = old.trying.is_paused and "plan" in decision and decision["plan"].released_ms
+        assert (record is old) == bool(late or old.deleted or releases_pause)
+        assert record.version == old.version
+        return None if record is old else record
+
+    @precondition(has_canary)
+    @rule(pick=PICKS, t=TIMES, plan=PLANS, late=LATE)
+    def advance(self, pick: int, t: int, plan: Any, late: int) -> None:
+        if record := self.decide(c.Advance, pick, t, late, plan=plan):
+            assert record.trying.plan == plan
+
+    @precondition(has_canary)
+    @rule(pick=PICKS, t=TIMES, verdict=VERDICTS, late=LATE)
+    def settle(self, pick: int, t: int, verdict: Verdict, late: int) -> None:
+        if record := self.decide(c.Settle, pick, t, late, verdict=verdict):
+            assert (record.canary, record.verdict) == (None, verdict)
+
+    @precondition(has_canary)
+    @rule(pick=PICKS, t=TIMES)
+    def fail(self, pick: int, t: int) -> None:
+        old, verdict = self.on_trial(pick), Undone(Cause.CRASHED, "a/web-0", f"at {t}")
+        self.run(c.Undo(name=old.name, why="it has crashed", verdict=verdict, **self.common(t)))
+        assert old.deleted or self.store.get(old.name).find(old.version).verdict == verdict
+
+    @invariant()
+    def a_version_keeps_its_verdict(self) -> None:
+        for record in self.store.list(limit=1000):
+            for version in (*record.history, record):
+                key, verdict = (record.name, version.version), abridged(version.verdict)
+                assert isinstance(verdict, Undone) == (version.mark == "undone")
+                if verdict is not None or key in self.verdicts:
+                    assert self.verdicts.setdefault(key, verdict) == verdict
+
     @invariant()
     def the_same_as_the_model(self) -> None:
         assert self.store.stored_bytes == sum(record.weight for record in self.store.list(limit=1000))
 
     @invariant()
-    def a_paused_canary_has_one_pod_at_most(self) -> None:
+    def a_paused_canary_is_not_released(self) -> None:
         for record in self.store.canaries():
             if (canary := record.trying) and canary.is_paused:
                 assert (canary.wave, canary.second, canary.third) == (1, 0, 0) and len(canary.pods) <= 1
+                assert canary.plan is None or not canary.plan.released_ms
 
 
 TestStore = pytest.mark.extended(StoreMachine.TestCase)

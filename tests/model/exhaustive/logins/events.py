@@ -7,11 +7,13 @@ import re
 import secrets
 from collections.abc import Callable
 
+from raftsafe.model.canaries import Cause
 from raftsafe.node.backup.header import RECOVERY_KEY
-from raftsafe.node.canaries.progress import Admission, Rollback
-from raftsafe.node.store.canary import OVER
+from raftsafe.node.store.plan import Plan
+from raftsafe.node.store.verdict import Undone, Verdict
 from raftsafe.terminal import output
 
+from ....fakes.plans import passed, plan_of, released
 from ..world import APPLICATION, APPLIER, NAME
 from .pods import SLOTS, WEB, WORKER, Fields, login_of, logins_in
 from .shape import Shape
@@ -220,16 +222,41 @@ def rotate_force(world):
 # Canaries
 
 
-@event("the canary passes", verdicts=(Admission(2, bound=1), Admission(3), Admission(OVER)))
-@event("the canary fails", verdicts=(Rollback("a pod is unhealthy"),))
-@event("the canary restarts pods", SETUP, verdicts=(Admission(1, account=f"shop/{APPLICATION}"),))
-def conclude_canary(world, verdicts):
+def _plan(world: World) -> Plan:
+    canary = world.member.record and world.member.record.trying
+    only_if(canary and canary.plan)
+    return canary.plan
+
+
+def _commit(world: World, *decisions: Plan | Verdict) -> None:
     before = world.member.record
-    only_if(before and before.trying and before.trying.pods)
-    for verdict in verdicts:
-        world.loop.run_until_complete(world.member.canaries.conclude(verdict))
+    for decision in decisions:
+        world.loop.run_until_complete(world.member.canaries.commit(decision))
     only_if(world.member.record is not before)
     _gives_up_overlap(world, before.version, was_told=world.ledger.knows_of_undo or not world.ledger.has_applier)
+
+
+@event("the canary is released", SETUP)
+def release_canary(world):
+    _commit(world, released(_plan(world)))
+
+
+@event("the canary passes")
+def pass_canary(world):
+    _commit(world, released(_plan(world)), passed(f"shop/{WEB}"))
+
+
+@event("the canary fails")
+def fail_canary(world):
+    _commit(world, Undone(Cause.CHECK_FAILED, _plan(world).participants[0].pod, "it is unhealthy"))
+
+
+@event("the canary restarts the worker", SETUP)
+def try_in_worker(world):
+    """Its new pod gets no files until the plan names it."""
+    web, *_ = _plan(world).participants
+    world.start_pod(WORKER)
+    _commit(world, plan_of(web, world.pods[WORKER].as_first_pod()))
 
 
 @event("rollout undo", verb="undo")
@@ -349,7 +376,10 @@ def take_backup(world):
         change(world, f"put {RECOVERY_KEY}", base64.b64encode(member.recovery_key))
     file, logins = world.loop.run_until_complete(member.backup()), logins_in(newest(world)) | outside.offered
     snapshot, then = world.save()
-    outside.backup = Backup(file, snapshot, then.ledger, then.job.files, logins, Shape(world).present)
+    served, canary = then.job.files, member.record and member.record.trying
+    if canary and then.job.version == canary.version:  # a restore holds it back even if it was released, and says so
+        served = member.versions()[canary.before]
+    outside.backup = Backup(file, snapshot, then.ledger, served, logins, Shape(world).present)
 
 
 @event("total loss")

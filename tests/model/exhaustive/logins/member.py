@@ -13,6 +13,7 @@ from raftsafe.node.api import backup, context
 from raftsafe.node.api.admin_api import AdminApi
 from raftsafe.node.api.limits import RequestLimits
 from raftsafe.node.audit.audit_log import NodeAudit
+from raftsafe.node.canaries import selection
 from raftsafe.node.canaries.driver import CanaryDriver
 from raftsafe.node.delivery import rollout
 from raftsafe.node.delivery.connection import Limits
@@ -21,7 +22,9 @@ from raftsafe.node.delivery.hub import Hub
 from raftsafe.node.kube.census import Census
 from raftsafe.node.kube.reviews import User
 from raftsafe.node.rotations.driver import RotationDriver
+from raftsafe.node.store.plan import Plan
 from raftsafe.node.store.store import Store
+from raftsafe.node.store.verdict import Verdict
 from raftsafe.node.writes.committer import Committer
 from raftsafe.node.writes.editor import build_undo
 
@@ -87,14 +90,15 @@ class ApiServer:
 
 
 class Canaries(CanaryDriver):
-    """Commits the verdict that a sequence chooses. How the pods' health leads to a verdict is tested elsewhere."""
+    """Commits the decision that a sequence chooses. How the pods' health leads to it is tested elsewhere."""
 
-    async def conclude(self, verdict) -> None:
-        self._verdict = verdict
-        await self._lead(self._active_canaries())
+    async def commit(self, decision: Plan | Verdict) -> None:
+        self._decision = decision
+        await self._lead(selection.active(self._store.canaries(), self._clock.wall_ms()))
+        await asyncio.gather(*self._tasks)
 
-    async def _decide(self, record, reports, connected):
-        return self._verdict
+    async def _decide(self, *_):
+        return self._decision
 
 
 class UnpacedApi(AdminApi):
@@ -118,7 +122,7 @@ class Member:
         committer, census = Committer(raft, store, NodeAudit(NODE, clock)), Census(ApiServer(pods), "", clock)
         self._rotations = RotationDriver(raft, store, committer, keyring, keyring, self.hub, census, clock, NODE)
         undo = functools.partial(build_undo, keyring, keyring, clock)
-        self.canaries = Canaries(raft, store, committer, None, clock, NODE, build_undo=undo)
+        self.canaries = Canaries(raft, store, committer, clock, NODE, receipts=None, observer=None, build_undo=undo)
         self.hello_check = HelloCheck(
             NODE, "test", None, lambda: store.index, None, None, Limits(), None, lambda: keyring.store, keyring.inherits
         )

@@ -5,7 +5,9 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from raftsafe.dev import reviews
+from raftsafe.model.canaries import Step, Way
 from raftsafe.node.delivery.subscriber import Subscription
+from raftsafe.node.store.plan import Participant
 from raftsafe.sidecar.files import in_use
 from raftsafe.sidecar.files.inventory import Inventory, SavedState
 from raftsafe.sidecar.files.manifest import Manifest, SecretEntry
@@ -16,6 +18,7 @@ from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire.protocol import VERSIONS
 from raftsafe.terminal import output
 
+from ....fakes.plans import first_pod
 from ..world import APPLICATION, APPLIER, NAME
 from .member import Member
 
@@ -68,9 +71,17 @@ class Pod:
         return APPLIER if self.name == APPLIER else APPLICATION
 
     @property
+    def uid(self) -> str:
+        return f"{self.name}-{self.created_ms}"
+
+    @property
     def version(self) -> int:
         """The version in its files, or 0 if it has none or has kept them from a lost store."""
         return 0 if self.volume.former else self.volume.held.get(NAME, 0)
+
+    def as_first_pod(self) -> Participant:
+        way = Way.RESTART if self.name == WORKER else Way.RELOAD
+        return first_pod(f"shop/{self.name}", uid=self.uid, account=f"shop/{self.account}", way=way, step=Step.WATCHED)
 
     def manifest(self) -> dict:
         uses = {"SAFE_ENV": WORKER_ENV} if self.name == WORKER else {"SAFE_VERIFY": "http GET /"}
@@ -113,7 +124,7 @@ class Stream:
             kept=check.kept_secrets(hello),
             inherited=check.inherited_secrets(hello),
             removed={} if is_foreign else inventory.removed_versions(have),
-            pod_uid=f"{pod.name}-{pod.created_ms}",
+            pod_uid=pod.uid,
             tries_at_startup=pod.name == WORKER,
             is_new=not hello.index,
             notify_kind="restart" if pod.name == WORKER else "http",

@@ -6,7 +6,7 @@ from .pods import SLOTS, Fields, Login, login_of
 from .world import World
 
 INCIDENTAL = frozenset(
-    {"index", "waves", "write_id", "sealed", "weight", "history", "generation", "fields", "author", "untouched"}
+    {"index", "waves", "write_id", "sealed", "weight", "history", "generation", "fields", "author", "untouched", "uid"}
 )
 VERSION_NUMBERS = frozenset({"version", "before", "confirmed", "released"})
 

@@ -5,6 +5,7 @@ import contextlib
 import io
 import re
 from pathlib import Path
+from types import SimpleNamespace
 from typing import NamedTuple
 
 import pytest
@@ -76,11 +77,25 @@ class DirectClient(Client):
             return problems.to_response(error, "request")
 
 
+class InlineThread:
+    """Runs its target when it is started, because only one thread at a time can run the member's event loop."""
+
+    def __init__(self, target, args, daemon) -> None:
+        self.start = lambda: target(*args)
+
+    def join(self, timeout: float | None = None) -> None:
+        """It has ended already."""
+
+    def is_alive(self) -> bool:
+        return False
+
+
 def safe(loop: asyncio.AbstractEventLoop, member: Member, line: str, stdin: bytes = b"") -> Printed:
     text = io.StringIO()
     with pytest.MonkeyPatch.context() as patch, contextlib.redirect_stdout(text), contextlib.redirect_stderr(text):
         patch.setattr(options, "client", lambda timeout: DirectClient(loop, member))
-        patch.setattr("raftsafe.client.http.run_concurrently", lambda calls: [call() for call in calls])
+        patch.setattr("raftsafe.client.together.threading", SimpleNamespace(Thread=InlineThread))
+        patch.setattr("raftsafe.cli.advice.canary_notes.PLAN_SECONDS", 0)  # the leader plans only after the command
         patch.setattr("sys.stdin", io.TextIOWrapper(io.BufferedReader(io.BytesIO(stdin))))
         code = run(line.split())
     assert code != USAGE and "this is a bug" not in text.getvalue(), f"safe {line}: {text.getvalue()}"

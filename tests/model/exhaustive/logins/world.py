@@ -6,9 +6,9 @@ import dataclasses
 from typing import NamedTuple
 
 from raftsafe.applier.mysql_slots import two_of
-from raftsafe.node.canaries.progress import Admission
 from raftsafe.node.delivery.subscriber import Send
 
+from ....fakes.plans import plan_of
 from ..world import APPLIER
 from . import terminal
 from .ledger import Ledger, Logins
@@ -25,7 +25,7 @@ class Backup(NamedTuple):
     """The disk of a member that has been cut off since then."""
     ledger: Ledger
     served: Fields
-    """What a new pod got."""
+    """What a new pod got, or had got before the release of a canary."""
     logins: Logins
     """Those in the newest version, and in the files of connected pods."""
     shape: int
@@ -157,8 +157,8 @@ class World:
                 self.deliver()
             index, record = member.store.index, member.record
             self.outside.clock.seconds += PASS_SECONDS
-            if record and record.trying and not record.trying.pods and WEB in self._streams:
-                await member.canaries.conclude(Admission(1, pod=f"shop/{WEB}"))
+            if record and record.trying and record.trying.plan is None and WEB in self._streams:
+                await member.canaries.commit(plan_of(self.pods[WEB].as_first_pod()))
             await member.lead()
             quiet = quiet + 1 if member.store.index == index and not member.hub.busy else 0
             if quiet == QUIET_PASSES or (quiet and not member.is_tracking):
