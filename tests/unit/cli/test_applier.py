@@ -94,7 +94,9 @@ def test_first_version_with_a_canary_is_not_said_to_have_reached_pods(safe, serv
     put = safe("put", NAME, *ROTATING, "--applier", APPLIER, "--for", "payments/*", "--canary")
     assert "no canary" in put.error and "at once" not in put.error
     server.node.sidecars.add("api-0", {})
-    assert "pods will get this version untested" in safe("rollout", "status", NAME).text
+    outcome = safe("rollout", "status", NAME).text.splitlines()[-1]
+    assert outcome.startswith("untried: ")
+    assert outcome.endswith("its rollout is not complete")
     history = safe("history", NAME, "--pods").text
     assert "not known: whether the applier accepts version 1" in history and "still needed" not in history
 

@@ -33,7 +33,7 @@ def describe(rollout: Rollout, followed: int, verdict: CanaryVerdict | None) -> 
     if version != rollout.version:
         return f"ended: version {version} was replaced by version {rollout.version}"
     if rollout.untried or verdict is not None:
-        return f"untried: {canaries.describe_untried(version, rollout.no_canary, verdict)}"
+        return f"untried: {canaries.describe_untried(version, rollout.no_canary, verdict)}{_rest(rollout)}"
     return f"ended: the store has no verdict on the canary of version {version}" if followed else ""
 
 
@@ -67,12 +67,16 @@ def describe_pause(rollout: Rollout) -> str:
     return f"{text}, and in no pod of {without_pod}" if without_pod else text
 
 
+def _rest(rollout: Rollout) -> str:
+    return "" if rollout.complete else "; its rollout is not complete"
+
+
 def _describe_pass(verdict: CanaryVerdict, rollout: Rollout) -> str:
     healthy = f"pods stayed healthy with version {verdict.version}"
     if verdict.version != rollout.version:
         outcome = "passed in part" if verdict.gaps else "passed"
         return f"{outcome}: {healthy}, which version {rollout.version} has replaced since"
-    rest = "" if rollout.complete else "; its rollout is not complete"
+    rest = _rest(rollout)
     if verdict.gaps or rollout.unproved:
         return f"passed in part: {healthy}, with the exceptions above{rest}"
     if rest:

@@ -91,6 +91,7 @@ def test_new_field_is_untried_in_a_pod_that_gets_all(safe, keyed):
     keyed("db:*")
     assert patch(safe, "REGION=eu") == []
     assert patch(safe, "NOTE=other", "--canary") == []
+    assert safe("rollout", "promote", NAME).code == 0
     (warning,) = patch(safe, "ZONE=a", "--canary")
     assert "ZONE of payments/db, so the canary does not try it: a pod that gets all fields is assumed" in warning
 
