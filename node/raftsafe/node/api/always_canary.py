@@ -69,13 +69,13 @@ def with_warning[Answer: (Written, AppliedSecret)](answer: Answer) -> Answer:
     """Tell a caller whose write got a canary that pods may not have the value yet, unless no canary has begun.
 
     Only the leader finds out later whether a pod can test the value. A `safe` before 0.11.0 does not ask, and prints
-    only this message, so the message must be true in both cases.
+    only this message, so the message must be true in any case.
     """
     if answer.nothing_to_try or answer.untried or answer.undone:
         return answer
     message = (
         "every new value of this secret is tried in a canary, so pods may keep the old one for now; "
-        f"if no pod can test it, all pods get it untried, which `safe rollout status {answer.name} --wait` shows; "
+        f"`safe rollout status {answer.name} --wait` shows the outcome, or what the canary waits for; "
         "in an emergency, `safe put --no-canary` of 0.11.0 or later gives a value to all pods untested"
     )
     warning = ContentWarning(code=CANARY_ADDED, fields=(), message=message)

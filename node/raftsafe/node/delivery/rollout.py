@@ -25,6 +25,7 @@ from raftsafe.node.delivery import policy
 from raftsafe.node.delivery.hub import Hub
 from raftsafe.node.delivery.orphans import Orphans
 from raftsafe.node.delivery.receipts import Receipt, why_left_out
+from raftsafe.node.store.canary import Canary
 from raftsafe.node.store.records import Record
 from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 from raftsafe.sidecar.wire import messages as m
@@ -193,24 +194,14 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
     # The version that this pod is meant to have, which is older than `newest` outside a canary.
     due = policy.version_for(newest, receipt.namespace, receipt.serviceaccount, wall_ms, on_trial=on_trial)
     reason, detail = _obstacle(due, newest, receipt, wall_ms) or _progress(due, receipt, stale, applied, newest.version)
-    admitting_canary = newest.trying if due is newest and not is_applier else None
-    in_canary_since = 0 if admitting_canary is None or started_on_trial else admitting_canary.index
-    waited_for = reason not in reasons.NOT_WAITED_FOR
-    is_healthy = None
-    problem = ""
-    # A pod without space for the secret has no health to report, unless the version on trial is what does not fit.
-    if reason != reasons.LEFT_OUT:
-        is_healthy, problem = application_health(due, receipt, wall_ms, in_canary_since)
-    elif admitting_canary is not None and _lost_to_canary(due, receipt, admitting_canary.before):
-        waited_for = True
-        is_healthy = False
-        problem = f"it had the previous version, but has no room for this one: {detail}"
+    canary = newest.trying if due is newest and not is_applier else None
+    is_healthy, problem = _health(due, receipt, wall_ms, canary, reason, detail, started_on_trial=started_on_trial)
+    # A pod that was left out counts only if that is the fault of the version on trial.
+    waited_for = reason not in reasons.NOT_WAITED_FOR or (reason == reasons.LEFT_OUT and is_healthy is False)
     if is_applier and _waits_for_room(newest, problem):
         is_healthy = None
         problem = ""
         detail = "waits for room for a third password"
-    if started_on_trial and is_healthy:
-        is_healthy = None  # its sidecar cannot see whether the application has started
     # An application that has not started has not read any version yet.
     pinned = pinned and _has_started(receipt, due.name)
     report = receipt.report or _NO_REPORT
@@ -226,7 +217,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         reason=reason,
         detail=detail or _failing_step(receipt.report, is_judged=is_healthy is not None),
         counts=waited_for and _is_present(receipt, wall_ms),
-        in_canary=admitting_canary is not None,
+        in_canary=canary is not None,
         well=is_healthy,
         unwell=problem,
         # `pinned` is optional in HELLO, so a client may show it only by asking for a restart.
@@ -245,6 +236,29 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         held_version=report.held_for.get(newest.name, 0),
         verified=report.verified.get(newest.name) == newest.version,
     )
+
+
+def _health(
+    due: Record,
+    receipt: Receipt,
+    wall_ms: int,
+    canary: Canary | None,
+    reason: str,
+    detail: str,
+    *,
+    started_on_trial: bool,
+) -> tuple[bool | None, str]:
+    """Return a standing's `well` and `unwell`. `canary` is the one whose version the pod is meant to have, if any."""
+    # A pod without space for the secret has no health to report, unless the version on trial is what does not fit.
+    if reason == reasons.LEFT_OUT:
+        if canary is not None and _lost_to_canary(due, receipt, canary.before):
+            return False, f"it had the previous version, but has no room for this one: {detail}"
+        return None, ""
+    since = 0 if canary is None or started_on_trial else canary.index
+    is_healthy, problem = application_health(due, receipt, wall_ms, since)
+    if started_on_trial and is_healthy:
+        return None, problem  # its sidecar cannot see whether the application has started
+    return is_healthy, problem
 
 
 def _part_in_canary(record: Record, receipt: Receipt, *, pinned: bool) -> tuple[bool, bool]:
