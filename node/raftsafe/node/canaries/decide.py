@@ -146,10 +146,9 @@ def _followed(record: Record, plan: Plan, look: Look, *, is_resuming: bool = Fal
         if plan.behind:
             each = replace(each, restart_generation=0, witness="")
         else:
-            each = _resumed(record, each, workload, look, is_resuming=is_resuming)
+            each = _resumed(record, plan, each, look, is_resuming=is_resuming)
+            each = each if plan.released_ms else follow.with_old_pods_observed(each, workload, look)
             each = follow.with_first_pod(each, workload, look, preferred)
-        if not (plan.behind or plan.released_ms):
-            each = follow.with_old_pods_observed(each, workload, look)
         failure = judge.failure(each, workload, plan.released_ms or record.written_ms, look.wall_ms)
         if failure is not None:
             failures[each.workload] = failure
@@ -160,13 +159,18 @@ def _followed(record: Record, plan: Plan, look: Look, *, is_resuming: bool = Fal
     return replace(plan, participants=tuple(participants)), failures
 
 
-def _resumed(record: Record, each: Participant, workload: Workload, look: Look, *, is_resuming: bool) -> Participant:
-    """Start waiting for a pod anew after another canary's turn, or if a pause has lost the one that a user checks."""
+def _resumed(record: Record, plan: Plan, each: Participant, look: Look, *, is_resuming: bool) -> Participant:
+    """Start waiting for a pod anew after another canary's turn, or if a first pod is gone that is still needed.
+
+    A user checks the pod of a pause. And a workload must not stay short of a pod until the others have passed too.
+    """
     assert record.trying is not None
+    workload = look.workload(each.workload)
     if is_resuming and each.step is Step.WANTED:
         return replace(each, since_ms=look.wall_ms)
     is_lost = each.step not in (Step.QUEUED, Step.WANTED) and workload.find(each.pod, each.uid) is None
-    if is_lost and (is_resuming or record.trying.is_paused):
+    is_short = each.step is Step.PASSED and not plan.released_ms and follow.has_waiting_pod(each, workload)
+    if is_lost and (is_resuming or record.trying.is_paused or is_short):
         return replace(each, step=Step.WANTED, since_ms=look.wall_ms, pod="", uid="", obstacle=None)
     return each
 
@@ -186,7 +190,7 @@ def _vouchers(participant: Participant, plan: Plan, failures: Failures) -> list[
     return [
         other
         for other in plan.participants
-        if other is not participant and other.can_prove and other.workload not in failures
+        if other is not participant and (other.can_prove or _blocks(other)) and other.workload not in failures
         if other.turn <= participant.turn or not participant.is_required
     ]
 

@@ -20,6 +20,8 @@ from raftsafe.node.store.plan import MAX_LISTED, RELOAD_SECONDS, Participant
 
 GRACE_SECONDS: Final = 30.0
 """How long an unready or disconnected pod is given to recover, before it counts as an obstacle."""
+WITNESS_SECONDS: Final = 3.0
+"""How long an old pod is given to repeat its check, before a restart that stops all old pods at once."""
 
 
 def has_waited(participant: Participant, seconds: float, look: Look) -> bool:
@@ -28,7 +30,10 @@ def has_waited(participant: Participant, seconds: float, look: Look) -> bool:
 
 def with_old_pods_observed(participant: Participant, workload: Workload, look: Look) -> Participant:
     """Note whether the settled version still serves, and ask one pod with a check to keep finding that out."""
-    old = [pod for pod in workload.pods if pod.is_old and pod.name != participant.pod]
+    # A pod of a fresh template may have the settled version too, but its failure could be that of a release.
+    fresh = {pod.name for pod in _fresh(participant, workload.pods)} if participant.restarts else set()
+    others = (pod for pod in workload.pods if pod.name != participant.pod and pod.name not in fresh)
+    old = [pod for pod in others if pod.is_old and not _is_new(pod, look)]
     witness = next((pod for pod in old if pod.name == participant.witness and pod.is_connected), None)
     if witness is None and participant.step is not Step.QUEUED:
         # A rolling update stops the oldest pod last.
@@ -38,6 +43,12 @@ def with_old_pods_observed(participant: Participant, workload: Workload, look: L
         return participant
     is_failing = (witness is not None and witness.is_unwell) or not any(pod.serves(look.wall_ms) for pod in old)
     return replace(participant, is_failing=is_failing)
+
+
+def _is_new(pod: Pod, look: Look) -> bool:
+    """A pod that has only just started, or that an undone version has left held, says nothing by being unready."""
+    is_young = look.wall_ms < max(pod.spec.created_ms, pod.status.running_since_ms) + 1000 * GRACE_SECONDS
+    return pod.is_held or (pod.status.is_starting and is_young)
 
 
 def with_first_pod(participant: Participant, workload: Workload, look: Look, preferred: Iterable[str]) -> Participant:
@@ -86,6 +97,10 @@ def _has_later_release(participant: Participant, workload: Workload, first: Pod 
 
 def _fresh(participant: Participant, pods: Iterable[Pod]) -> list[Pod]:
     return [pod for pod in pods if pod.spec.revision not in participant.old and pod.spec.uid not in participant.old]
+
+
+def has_waiting_pod(participant: Participant, workload: Workload) -> bool:
+    return participant.restarts and any(pod.awaits_files for pod in _fresh(participant, workload.pods))
 
 
 def _new_pod(participant: Participant, workload: Workload, preferred: set[str]) -> Pod | None:
@@ -138,12 +153,18 @@ def _awaiting_restart(participant: Participant, workload: Workload, look: Look) 
     # If a restart has brought no pod in all that time, something reverts it, and would revert any number of them.
     is_futile = participant.obstacle is Gap.NO_POD and not participant.restart_generation
     if obstacle is None and not is_futile and not _fresh(participant, workload.listed):
-        generation = current_generation(workload)
+        generation = 0 if _awaits_witness(participant, workload, look) else current_generation(workload)
     blocking = _blocking_pod(workload) if has_waited(participant, GRACE_SECONDS, look) else ""
     if obstacle is None and blocking:
         obstacle = Gap.UNREADY_POD
     participant = replace(participant, restart_generation=generation, blocking_pod=blocking)
     return _awaiting(participant, obstacle, look)
+
+
+def _awaits_witness(participant: Participant, workload: Workload, look: Look) -> bool:
+    if not participant.witness or participant.is_failing or has_waited(participant, WITNESS_SECONDS, look):
+        return False
+    return workload.document is not None and rolling_update.first_step(workload.kind, workload.document).stops_all
 
 
 def _awaiting(participant: Participant, obstacle: Gap | None, look: Look) -> Participant:
@@ -202,8 +223,11 @@ def with_surplus_spared(participant: Participant, workload: Workload) -> Partici
     """Let new pods start with the settled version if more would wait than the update may take away.
 
     A StatefulSet or DaemonSet creates every pod from its current template, also the one that replaces an evicted pod.
+    Nothing is gained by that if the settled version serves nobody.
     """
-    if workload.kind == "Deployment" or workload.document is None or participant.step is Step.WANTED:
+    if workload.kind == "Deployment" or workload.document is None:
+        return participant
+    if participant.step is Step.WANTED or participant.is_failing:
         return participant
     unready = (pod for pod in _fresh(participant, workload.pods) if not pod.status.ready)
     unavailable = [pod for pod in unready if pod.awaits_files or pod.name == participant.pod]

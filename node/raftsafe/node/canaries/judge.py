@@ -125,5 +125,4 @@ def _why_not_ready(pod: Pod, limit_seconds: float) -> str:
 
 
 def _undone(cause: Cause, pod: Pod, detail: str = "") -> Undone:
-    was_held = pod.spec.restarts and (pod.status.is_held or Fact.HELD in pod.sidecar.facts)
-    return Undone(cause, pod.name, one_line(detail), was_held)
+    return Undone(cause, pod.name, one_line(detail), pod.is_held)

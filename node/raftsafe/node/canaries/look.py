@@ -83,6 +83,10 @@ class Pod:
         return self.is_connected and not self.sidecar.facts & (Fact.PINNED | Fact.UNUSED) and not self.spec.restarts
 
     @property
+    def is_held(self) -> bool:
+        return self.spec.restarts and (self.status.is_held or Fact.HELD in self.sidecar.facts)
+
+    @property
     def is_unwell(self) -> bool:
         return Fact.UNWELL in self.sidecar.facts
 

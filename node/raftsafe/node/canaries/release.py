@@ -30,7 +30,7 @@ def with_rollout(participant: Participant, workload: Workload, released_ms: int,
     generation = 0
     if not is_complete(participant, workload):
         obstacle = _obstacle(participant, workload, released_ms, look)
-    if obstacle is None and participant.restarts and _keeps_old_pods(workload):
+    if obstacle is None and participant.restarts and _keeps_old_pods(workload) and not _is_replacing(workload):
         generation = follow.current_generation(workload)
     return replace(participant, obstacle=obstacle, restart_generation=generation)
 
@@ -48,6 +48,12 @@ def _keeps_old_pods(workload: Workload) -> bool:
     """That happens if new pods did not wait, as during a pause."""
     has_one_template = len({pod.spec.revision for pod in workload.pods}) == 1
     return has_one_template and any(pod.has_old_files for pod in workload.pods)
+
+
+def _is_replacing(workload: Workload) -> bool:
+    """A StatefulSet with parallel pods would stop its last pod for a restart, although another is still away."""
+    is_away = (pod.status.leaving or (pod.status.is_starting and not pod.has_old_files) for pod in workload.listed)
+    return workload.kind == "StatefulSet" and any(is_away)
 
 
 def _outstanding(participant: Participant, workload: Workload) -> list[Pod]:

@@ -108,6 +108,8 @@ class CanaryGate:
         self._clock = clock
         self._waiting: dict[str, Newcomer] = {}
         """By UID, oldest first."""
+        self._reading: dict[str, asyncio.Task[None]] = {}
+        """By UID. A request outlasts the HELLO that began it, because a busy API server can need several seconds."""
 
     async def check(self, identity: Workload, hello: m.Hello) -> None:
         """Return once the pod may start, or raise Retry if it must still wait after about two seconds."""
@@ -124,7 +126,7 @@ class CanaryGate:
         )
         awaited = self._awaited(pod)
         if awaited and not pod.workload:
-            await self._read(pod)
+            await asyncio.wait([self._reading.get(pod.uid) or self._begin_reading(pod)], timeout=_LOOKUP_SECONDS)
             awaited = self._awaited(pod)
         for _ in range(_POLLS):
             if not awaited:
@@ -152,13 +154,18 @@ class CanaryGate:
         if len(self._waiting) > MAX_REMEMBERED_PODS:
             del self._waiting[next(iter(self._waiting))]
 
+    def _begin_reading(self, pod: Newcomer) -> asyncio.Task[None]:
+        task = self._reading[pod.uid] = asyncio.create_task(self._read(pod))
+        task.add_done_callback(lambda _: self._reading.pop(pod.uid))
+        return task
+
     async def _read(self, pod: Newcomer) -> None:
         """Fill in the pod's workload and revision, if the API server answers in time."""
         # A node may list pods, but not get one.
         query = urlencode({"limit": census.PODS_PER_PAGE, "fieldSelector": kube_paths.by_name(pod.name)})
         path = f"{kube_paths.PODS.within(pod.namespace)}?{query}"
         with contextlib.suppress(ApiUnavailable, TimeoutError, msgspec.DecodeError):
-            async with asyncio.timeout(_LOOKUP_SECONDS):
+            async with asyncio.timeout(UNCERTAIN_WAIT_MS / 1000):
                 status, _, body = await self._api.request("GET", path, most=_MAX_RESPONSE_BYTES)
             listed = convert(msgspec.json.decode(body), _PodList).items if status == 200 else ()
             for metadata in (each.metadata for each in listed if each.metadata.uid == pod.uid):
