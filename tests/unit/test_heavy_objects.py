@@ -10,9 +10,9 @@ import pytest
 from raftsafe.control.controller.restarting import plan as restart_plan
 from raftsafe.kube import pod_health, pod_status, pod_summary, scheduling
 from raftsafe.model.kube import pods
-from raftsafe.model.kube.workloads import RESTARTED_AT
+from raftsafe.model.kube.workloads import RESTARTED_AT, restart_mark
 from raftsafe.node.base.clock import SystemClock
-from raftsafe.node.canaries import replicas, workloads
+from raftsafe.node.canaries import workloads
 from raftsafe.node.kube.census import Census
 
 pytestmark = pytest.mark.slow
@@ -77,10 +77,6 @@ def workload():
     }
 
 
-def budget():
-    return {"metadata": {"namespace": "shop"}, "spec": {"selector": {"matchLabels": heavy_pod()["metadata"]["labels"]}}}
-
-
 @pytest.mark.parametrize(
     ("build", "keep"),
     [
@@ -89,7 +85,6 @@ def budget():
         (heavy_pod, lambda listed: restart_plan.summary(listed["metadata"])),
         (heavy_pod, lambda listed: pod_health.observe(listed, 0)),
         (workload, lambda listed: workloads._parse("Deployment", listed)),
-        (budget, replicas._parse_budget),
     ],
 )
 def test_little_is_kept_of_a_heavy_object(build, keep, traced_bytes):
@@ -129,10 +124,4 @@ def test_summaries_of_a_heavy_pod_keep_its_requests_readiness_and_first_problem(
 
 def test_long_restart_annotations_are_still_told_apart():
     kept = restart_plan.summary(heavy_pod()["metadata"])
-    assert restart_plan.created_at(LONG, [kept]) and not restart_plan.created_at(f"{LONG}y", [kept])
-
-
-def test_any_budget_of_its_namespace_may_cover_a_workload_with_too_many_labels():
-    _, kept = workloads._parse("Deployment", workload())
-    budgets = [replicas._Budget(name, {"matchLabels": {"label2999": "value"}}, True, 2, 1) for name in ("shop", "bank")]
-    assert replicas._budgets_of("shop/Deployment/web", kept, budgets) == budgets[:1]
+    assert restart_plan.moment_of(kept) == restart_mark(LONG) != restart_mark(f"{LONG}y")

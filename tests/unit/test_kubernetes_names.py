@@ -4,6 +4,7 @@ import json
 import re
 from fractions import Fraction
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import yaml
@@ -16,11 +17,12 @@ from raftsafe.control.controller.safesecrets import canary_events
 from raftsafe.control.controller.trouble import Trouble
 from raftsafe.control.injector.annotations import parse_quantity
 from raftsafe.model import basic
+from raftsafe.model.canaries import Evidence
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.lenient import convert
 from raftsafe.model.kube.workload import Metadata
 from raftsafe.node.kube import census
-from raftsafe.node.store.canary import FirstPod
+from raftsafe.node.store.verdict import Proof
 from raftsafe.sidecar.settings.environment import load
 from raftsafe.sidecar.wire import names
 
@@ -48,17 +50,17 @@ def test_any_secret_account_and_key_can_be_stored_granted_and_requested(namespac
 @quick
 @given(labels, subdomains)
 def test_a_canary_can_record_any_workload_and_pod(namespace, name):
-    first = FirstPod(f"{namespace}/StatefulSet/{name}", f"{namespace}/{name}", 0, name)
-    assert msgspec.json.decode(json.dumps(first), type=FirstPod) == first
+    proof = Proof(f"{namespace}/StatefulSet/{name}", f"{namespace}/{name}", Evidence.CHECK)
+    assert msgspec.json.decode(json.dumps(proof), type=Proof) == proof
 
 
 def test_the_pods_of_an_owner_with_a_long_kind_and_group_are_one_workload():
     kind, group = "FlexibleServerActiveDirectoryAdministrator", "dbforpostgresql.azure.platform.example.com"
     owner = {"apiVersion": f"{group}/v1", "kind": kind, "name": "main", "controller": True}
     metadata = {"namespace": "shop", "name": "main-0", "ownerReferences": [owner]}
-    assert census._group(convert(metadata, Metadata)) == f"shop/{kind}.{group}/main"
+    assert census.group_of(convert(metadata, Metadata)) == f"shop/{kind}.{group}/main"
     owner["apiVersion"], owner["name"] = f"{'g' * 200}.example/v1", "n" * 253
-    assert census._group(convert(metadata, Metadata)) == "shop/Pod/main-0", "a canary could not record this one"
+    assert census.group_of(convert(metadata, Metadata)) == "shop/Pod/main-0", "a canary could not record this one"
 
 
 @quick
@@ -66,7 +68,8 @@ def test_the_pods_of_an_owner_with_a_long_kind_and_group_are_one_workload():
 @example("a" * 199 + "." + "b" * 53)
 def test_objects_whose_names_differ_only_at_the_end_get_different_valid_events(name):
     def event_names(name):
-        untried = canary_events.untried_event(f"shop/{name}", 2, "", "2027-01-01T00:00:00Z")
+        secret = SimpleNamespace(name=f"shop/{name}", version=2, no_canary=False, verdict=None)
+        untried = canary_events.untried_event(secret, "", "2027-01-01T00:00:00Z")
         return {untried["metadata"]["name"], event_schedule.event_name(Trouble("shop", name, "", "NotRestarted", ""))}
 
     found = event_names(f"{name[:-1]}0") | event_names(f"{name[:-1]}1")

@@ -151,5 +151,5 @@ def test_the_store_takes_the_gate_neither_for_a_sidecar_nor_for_the_application(
     assert requested.requests(done, "raftsafe") == [("run", {"shop/db"}, set())]
     states = [{"name": name, "state": {"running": {}}, "restartCount": 1} for name in init_names(done)]
     observed = decode(done | {"status": {"phase": "Pending", "initContainerStatuses": states}})
-    status = health.of(observed, health.probe_times(observed))
+    status = health.of(observed)
     assert (status.running, status.crashes) == (False, 0)
