@@ -32,10 +32,12 @@ FROM_NODE: Final[tuple[tuple[m.Message, ...], ...]] = (
         m.Stale(True),
         secret("shop/db", 4, 6),
         m.Sync(6, True, False),
+        m.Sync(6, True, False, rechecks=True),
         m.Denied("shop/no", "not_granted", "not for this workload"),
         m.Goaway("restart", 10_000),
     ),
     (m.Refused("token_expired", "the token has expired", "get another", 0),),
+    (m.Refused("canary_wait", "another pod tries a new version", "follow it", 100),),
     (m.Welcome(3, "safe-1", 9, 1000, True), m.Sync(9, True, True), m.Pong(1), m.Refused("unavailable", "no", "", 500)),
     (
         m.Welcome(3, "safe-1", 9, 10, False),
