@@ -12,7 +12,7 @@ from raftsafe.node.store import commands as c
 from raftsafe.node.store.canary import MAX_PODS, POD_NUMBERS, Canary
 from raftsafe.node.store.columns import columns
 from raftsafe.node.store.command_bytes import decode, encode
-from raftsafe.node.store.levels import NEWEST, RELEASES
+from raftsafe.node.store.levels import RELEASES
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
 
