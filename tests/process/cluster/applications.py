@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from raftsafe.dev.harness import DevCluster, Options
-from raftsafe.dev.processes import Program
+from raftsafe.dev.harness import DevCluster, Options, Workload
+
+WATCH_SECONDS = 2
 
 
 class Applications:
@@ -68,17 +69,21 @@ class Watcher:
 
 
 class Cluster(DevCluster):
+    """Its pods share a service account, and so are one workload."""
+
     def __init__(self, options: Options, applications: Applications) -> None:
         super().__init__(options)
         self._applications = applications
 
-    def _program(self, name: str, argv: tuple[str, ...], env: dict[str, str], cwd: Path) -> Program:
-        if (pod := env.get("SAFE_POD")) is not None:
-            self._applications.mounts[pod] = Path(env["SAFE_TARGET"])
-            port = self._applications.server.server_address[1]
-            env = {**env, "SAFE_NOTIFY": f"http POST http://127.0.0.1:{port}/{pod} retries=0 debounce=0.1 timeout=60"}
-            env["SAFE_VERIFY"] = f"http GET http://127.0.0.1:{port}/{pod} within=2 delay=0 timeout=60"
-        return super()._program(name, argv, env, cwd)
+    def add_workload(self, name: str) -> Workload:
+        url = f"http://127.0.0.1:{self._applications.server.server_port}/{name}"
+        settings = {
+            "SAFE_NOTIFY": f"http POST {url} retries=0 debounce=0.1 timeout=60",
+            "SAFE_VERIFY": f"http GET {url} within=2 delay=0 timeout=60 watch={WATCH_SECONDS}",
+        }
+        workload = super().add_workload(name, serviceaccount="web", settings=settings)
+        self._applications.mounts[name] = workload.mount
+        return workload
 
 
 @pytest.fixture(scope="module")

@@ -1,9 +1,12 @@
 """A real store with generated secrets, and the sidecars that receive them."""
 
+import contextlib
+
 from raftsafe.dev.chaos.links import LinkedCluster
 from raftsafe.model.api import routes
 
 from ...fakes import folders
+from ...fakes.held import Application
 
 
 class Cluster(LinkedCluster):
@@ -15,6 +18,13 @@ class Cluster(LinkedCluster):
         if "SAFE_NODES" in env and self.first:
             env = env | {"SAFE_NODES": env["SAFE_NODES"].split(",")[self.names.index(self.first)]}
         return super()._marked(env)
+
+    def add_checked_workload(self, name):
+        """Add a pod whose check always passes. Without one, a canary waits for a user."""
+        application = self._closing.enter_context(contextlib.closing(Application()))
+        application.status = 200
+        application.listen()
+        self.add_workload(name, settings={"SAFE_VERIFY": f"http GET http://127.0.0.1:{application.port}/ watch=1"})
 
     def run(self, *words, stdin=b""):
         done = self.safe(*words, stdin=stdin)

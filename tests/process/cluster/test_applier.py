@@ -47,17 +47,9 @@ class WithApplier(Cluster):
     def __init__(self, database: Database) -> None:
         super().__init__(Options(port=0, private=True, restart=False, workloads=1))
         self._verify = f"http GET http://127.0.0.1:{database.server.server_port}/ within=1 delay=0"
-        self._is_applier = False
-
-    def _marked(self, env):
-        return super()._marked(env | {"SAFE_VERIFY": self._verify} if self._is_applier and "SAFE_NODES" in env else env)
 
     def start_applier(self) -> None:
-        self._is_applier = True
-        self.add_workload("applier")
-        self._is_applier = False
-        (sidecar,) = self.issuer.api.pods["applier"]["spec"]["initContainers"]
-        sidecar["env"].append({"name": "SAFE_VERIFY", "value": self._verify})
+        self.add_workload("applier", settings={"SAFE_VERIFY": self._verify})
 
     def waiting(self) -> dict:
         return json.loads(self.run("get", NAME, "--json")).get("applying", {})
@@ -98,6 +90,7 @@ def test_application_always_has_a_password_that_the_database_accepts(database, t
         cluster.restart(leader)
 
         second = cluster.held("db")
+        cluster.add_checked_workload("checked")
         cluster.run("put", NAME, *SETTINGS, "--canary")
         assert poll(lambda: is_settled() and cluster.held("db") != second, seconds=90)
 

@@ -5,12 +5,14 @@ all pods even if the leader dies. The applications are notified by HTTP.
 import base64
 import re
 import shlex
+import time
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from raftsafe.dev.harness import Options
+from raftsafe.node.canaries.driver import FIRST_REPORT_DELAY_SECONDS
 
 from .applications import Applications, Cluster, Watcher, applications
 from .patience import poll
@@ -24,7 +26,7 @@ PODS = 5
 TRANSCRIPT = """\
 $ printf wrong | safe put demo/db --canary
 demo/db is at version 2 (5 bytes)
-one pod gets it first, then a quarter, then all
+one running pod of ServiceAccount demo/web tries it before any other pod gets it
 follow it: safe rollout status demo/db --wait
 $ safe rollout status demo/db --wait
 the canary of version 2 was undone: demo/web-3: GET http://127.0.0.1:8080/healthz: the answer was 503
@@ -46,6 +48,7 @@ once a request that uses version 4 has succeeded, you can revoke any other value
 def cluster(applications: Applications) -> Iterator[Cluster]:
     with Cluster(Options(port=0, private=True, restart=False, workloads=PODS), applications) as made:
         put(made, b"good one", grants=["demo/*"])
+        time.sleep(FIRST_REPORT_DELAY_SECONDS)  # until then there is no plan that a put could print
         yield made
 
 
@@ -85,7 +88,7 @@ def test_a_wrong_value_and_a_right_one_as_they_are_typed(cluster: Cluster, watch
 
         assert typed() if value else poll(typed), answers[-1]
         if "passed: " in shown:
-            assert re.search(r"wave 3 of 3: .* get it, and must stay healthy", answers[0])
+            assert re.search(r"^first pod: .*^all pods: ", answers[0], re.MULTILINE | re.DOTALL)
     assert (len(watcher.having(b"wrong")), len(watcher.having(b"second"))) == (1, PODS)
     put(cluster, b"good one")
 
@@ -114,7 +117,14 @@ def test_a_good_value_reaches_all_although_the_leader_dies(cluster: Cluster, wat
     put(cluster, b"good two", canary=True)
     assert poll(lambda: watcher.having(b"good two"))
     leader = cluster.leader()
-    assert len(watcher.having(b"good two")) == 1
+    (first,) = watcher.having(b"good two")
     cluster.kill(leader)
     assert poll(lambda: canary(cluster) is None)
     assert poll(lambda: len(watcher.having(b"good two")) == PODS)
+
+    cluster.kill_all()
+    cluster.restart(*cluster.names)
+    cluster.wait_ready(cluster.names)
+    (proof,) = cluster.client(20.0).read(PATH).data["verdict"]["proofs"]
+    assert proof == {"workload": "demo/ServiceAccount/web", "pod": f"demo/{first}", "evidence": "check"}
+    assert cluster.safe("rollout", "status", "demo/db", "--wait").out.splitlines()[-1].startswith("passed")

@@ -12,6 +12,7 @@ import shlex
 import shutil
 import subprocess
 import threading
+import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
@@ -24,7 +25,8 @@ import yaml
 
 from raftsafe.control.injector.merge import merge_options
 from raftsafe.dev.harness import DevCluster, Options
-from raftsafe.dev.processes import Program, bound
+from raftsafe.dev.processes import bound
+from raftsafe.node.canaries.driver import FIRST_REPORT_DELAY_SECONDS
 
 from ...fakes.reserved_port import reserved_ports
 from ..integrations.programs import CACHE, HOST, ROOT, blocks
@@ -99,18 +101,6 @@ class Pod:
             return NO_RESPONSE
 
 
-class Cluster(DevCluster):
-    """A store whose sidecars have the settings of `pods`."""
-
-    def __init__(self, pods: dict[str, Pod]) -> None:
-        super().__init__(Options(port=0, private=True, restart=False, workloads=0))
-        self._pods = pods
-
-    def _program(self, name: str, argv: tuple[str, ...], env: dict[str, str], cwd: Path) -> Program:
-        settings = self._pods[env["SAFE_POD"]].sidecar_settings() if "SAFE_POD" in env else {}
-        return super()._program(name, argv, env | settings, cwd)
-
-
 @pytest.fixture
 def backend_port() -> Iterator[int]:
     with ThreadingHTTPServer((HOST, 0), Backend) as server:
@@ -125,16 +115,18 @@ def pods(tmp_path: Path) -> dict[str, Pod]:
 
 
 @pytest.fixture
-def cluster(pods: dict[str, Pod], backend_port: int) -> Iterator[Cluster]:
+def cluster(pods: dict[str, Pod], backend_port: int) -> Iterator[DevCluster]:
     """A store with the right password, and pods that serve requests with it."""
-    with Cluster(pods) as store, contextlib.ExitStack() as servers:
+    options = Options(port=0, private=True, restart=False, workloads=0)
+    with DevCluster(options) as store, contextlib.ExitStack() as servers:
         assert store.safe("put", "demo/password", "--for", "demo/web", stdin=PASSWORD).code == 0
         for name, pod in pods.items():
-            mount = store.add_workload(name, serviceaccount="web").mount
+            mount = store.add_workload(name, serviceaccount="web", settings=pod.sidecar_settings()).mount
             assert poll((mount / "login.conf").exists)
             servers.enter_context(pod.running(mount, backend_port))
         assert poll(lambda: all(pod.request() == OK for pod in pods.values()))
         assert poll(lambda: "you can revoke" in store.safe("history", "demo/password", "--pods").out)
+        time.sleep(FIRST_REPORT_DELAY_SECONDS)  # until then there is no plan that a put could print
         yield store
 
 
@@ -163,7 +155,7 @@ def normalized(lines: list[str]) -> list[str]:
     return [re.sub(r"(?<=demo/web-)\d|(?<=GET :)\d+", "N", line) for line in lines]
 
 
-def type_command(cluster: Cluster, line: str) -> list[str]:
+def type_command(cluster: DevCluster, line: str) -> list[str]:
     """Run a line of the transcript, and return its output. The only input file has the wrong password."""
     command, _, input_file = line.partition(" < ")
     result = cluster.safe(*shlex.split(command, comments=True)[1:], stdin=TYPO if input_file else b"")
@@ -171,7 +163,7 @@ def type_command(cluster: Cluster, line: str) -> list[str]:
     return (result.out + result.err).splitlines()
 
 
-def test_wrong_password_reaches_one_nginx_and_is_undone(cluster: Cluster, pods: dict[str, Pod]) -> None:
+def test_wrong_password_reaches_one_nginx_and_is_undone(cluster: DevCluster, pods: dict[str, Pod]) -> None:
     (put, put_output), (status, status_output) = steps(PAGE.read_text("utf-8"), MARKER)
 
     with continuous_requests(pods) as statuses:

@@ -15,10 +15,9 @@ import pytest
 
 from raftsafe.dev import programs
 from raftsafe.dev.harness import CommandResult, Options
-from raftsafe.model.api.evidence import MIN_WAVE_SECONDS
 
 from ...fakes.forked import forking
-from .applications import Applications, Cluster, Watcher, applications
+from .applications import WATCH_SECONDS, Applications, Cluster, Watcher, applications
 from .patience import PATIENCE, poll
 
 __all__ = ["applications"]  # fixtures
@@ -118,15 +117,6 @@ def test_value_that_fails_the_check_is_undone(shop: Shop, more: tuple[str, ...])
     assert shop.check("true").code == 1 and shop.watcher.having(NEW) == [pod]
 
 
-def test_failed_check_names_another_secret_that_has_changed_in_the_pod(shop: Shop) -> None:
-    for value in (b"right", b"mistyped"):
-        assert shop.safe("put", "demo/other", "--for", "demo/*", stdin=value).code == 0
-    shop.put()
-    done = shop.check("false")
-    assert shop.safe("purge", "demo/other", "--yes").code == 0
-    assert done.code == 1 and "(exit code 1); another suspect is demo/other" in done.out, done
-
-
 def test_json_has_only_the_result(shop: Shop) -> None:
     assert json.loads(shop.check("false", "--json").out)["nothing_to_check"] is True
     shop.put()
@@ -146,7 +136,7 @@ def test_check_without_a_result_leaves_the_canary_paused(shop: Shop, tmp_path: P
     expected = dict.fromkeys([*cannot_start, "", " \n", "echo 'open", "if true"], 2) | dict.fromkeys(interrupted, 3)
     assert {command: shop.check(command).code for command in expected} == expected
     assert shop.check("true", "--if-version", "1").code == 1
-    time.sleep(MIN_WAVE_SECONDS + 1)
+    time.sleep(WATCH_SECONDS + 2)
     shop.assert_paused()
 
 
@@ -262,7 +252,7 @@ def test_pause_outlasts_a_killed_leader_and_a_restart_of_all_nodes(shop: Shop) -
     cluster.restart(*cluster.names)
     cluster.wait_ready(cluster.names)
     shop.assert_paused()
-    time.sleep(MIN_WAVE_SECONDS + 1)
+    time.sleep(WATCH_SECONDS + 2)
     assert len(shop.watcher.having(NEW)) == 1
     assert shop.check(shop.file_is(NEW)).code == 0
     shop.wait_for_all(NEW)

@@ -123,6 +123,7 @@ def test_a_rotation_goes_through_its_canaries(cluster):
     cluster.run("rollout", "undo", "demo/tried")
     assert (cluster.rotation("tried").failure, cluster.value("tried")) == ("its canary was undone", first)
     assert "the rotation of demo/tried: failed" in cluster.safe("doctor").out
+    cluster.add_checked_workload("checked")
     cluster.run("rotate", "demo/tried")
     assert poll(lambda: cluster.rotation("tried").step == "idle")
     assert not cluster.rotation("tried").failure and first["key"] not in cluster.value("tried").values()
