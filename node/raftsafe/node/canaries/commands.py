@@ -6,7 +6,7 @@ from typing import Any
 
 from raftsafe.model.canaries import Cause
 from raftsafe.node.store import commands, proposing
-from raftsafe.node.store.plan import Plan
+from raftsafe.node.store.plan import Participant, Plan
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.verdict import Passed, Undone, Untried, Verdict
 from raftsafe.node.writes.committer import AuditEvent
@@ -64,12 +64,15 @@ def log_decision(record: Record, decision: Plan | Verdict) -> None:
         log.info("%s: %s", subject, news)
 
 
+def _state(each: Participant) -> str:
+    details = (each.step, each.pod, each.obstacle, "restart" if each.restart_generation else "")
+    failing = " (its pods with the previous version are failing)" if each.is_failing else ""
+    return f"{each.workload}: {' '.join(filter(None, details))}{failing}"
+
+
 def _news(before: Plan, plan: Plan) -> Iterator[str]:
-    known = {(each.workload, each.step, each.obstacle, each.restart_generation) for each in before.participants}
-    for each in plan.participants:
-        if (each.workload, each.step, each.obstacle, each.restart_generation) not in known:
-            details = (each.step, each.pod, each.obstacle, "restart" if each.restart_generation else "")
-            yield f"{each.workload}: {' '.join(filter(None, details))}"
+    known = set(map(_state, before.participants))
+    yield from (state for state in map(_state, plan.participants) if state not in known)
     if plan.behind and plan.behind != before.behind:
         yield f"it waits for the canary of {plan.behind}"
     if plan.is_blocked and not before.is_blocked:

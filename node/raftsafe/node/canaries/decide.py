@@ -200,11 +200,12 @@ def _unexcused(plan: Plan, failures: Failures) -> Undone | None:
     return next((failures[each.workload] for each in failed if not _vouchers(each, plan, failures)), None)
 
 
-def _awaited(plan: Plan, failures: Failures) -> list[Participant]:
+def _awaited(plan: Plan, failures: Failures, look: Look) -> list[Participant]:
     """Return the participants without those that are excused, or that have an obstacle and are not required."""
     awaited = []
     for each in plan.participants:
-        is_vouched_for = not each.is_healthy and any(other.is_healthy for other in _vouchers(each, plan, failures))
+        is_hopeless = follow.has_outage(each, look) and not each.is_healthy
+        is_vouched_for = is_hopeless and any(other.is_healthy for other in _vouchers(each, plan, failures))
         is_passed_over = each.obstacle is not None and not _blocks(each)
         if not (each.workload in failures or is_vouched_for or is_passed_over):
             awaited.append(each)
@@ -221,8 +222,8 @@ def _blocks(participant: Participant) -> bool:
 def _advanced(record: Record, plan: Plan, failures: Failures, look: Look) -> Plan:
     """Release the version, or begin the next turn, if the time has come."""
     assert record.trying is not None
-    awaited = _awaited(plan, failures)
-    if not record.trying.is_paused and not _is_blocked(record, plan, look) and _may_release(plan, awaited):
+    awaited = _awaited(plan, failures, look)
+    if not record.trying.is_paused and not _is_blocked(record, plan, look) and _may_release(awaited, look):
         participants = (release.released(each, look.workload(each.workload), look) for each in plan.participants)
         return replace(plan, participants=tuple(participants), released_ms=look.wall_ms)
     turn = min((each.turn for each in plan.participants if each.step is Step.QUEUED), default=0)
@@ -237,10 +238,10 @@ def _advanced(record: Record, plan: Plan, failures: Failures, look: Look) -> Pla
     return replace(plan, participants=tuple(participants))
 
 
-def _may_release(plan: Plan, awaited: Sequence[Participant]) -> bool:
+def _may_release(awaited: Sequence[Participant], look: Look) -> bool:
     first_turn = min((each.turn for each in awaited), default=0)
     leading = [each for each in awaited if each.turn == first_turn]
-    if any(each.is_failing and each.is_healthy and each.can_prove for each in leading):
+    if any(follow.has_outage(each, look) and each.is_healthy and each.can_prove for each in leading):
         return all(each.is_healthy for each in awaited if each.is_required or each.turn == first_turn)
     return all(each.step is Step.PASSED for each in awaited)
 

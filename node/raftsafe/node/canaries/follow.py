@@ -22,6 +22,8 @@ GRACE_SECONDS: Final = 30.0
 """How long an unready or disconnected pod is given to recover, before it counts as an obstacle."""
 WITNESS_SECONDS: Final = 3.0
 """How long an old pod is given to repeat its check, before a restart that stops all old pods at once."""
+OUTAGE_SECONDS: Final = 12.0
+"""How long old pods must fail before a pod is not waited for. That is three checks, since one can fail by chance."""
 
 
 def has_waited(participant: Participant, seconds: float, look: Look) -> bool:
@@ -30,25 +32,42 @@ def has_waited(participant: Participant, seconds: float, look: Look) -> bool:
 
 def with_old_pods_observed(participant: Participant, workload: Workload, look: Look) -> Participant:
     """Note whether the settled version still serves, and ask one pod with a check to keep finding that out."""
-    # A pod of a fresh template may have the settled version too, but its failure could be that of a release.
-    fresh = {pod.name for pod in _fresh(participant, workload.pods)} if participant.restarts else set()
-    others = (pod for pod in workload.pods if pod.name != participant.pod and pod.name not in fresh)
-    old = [pod for pod in others if pod.is_old and not _is_new(pod, look)]
+    if participant.way is Way.RELOAD and participant.step in (Step.QUEUED, Step.WANTED):
+        participant = with_ailing_pods(participant, workload, look)
+    old = [pod for pod in workload.pods if _speaks_for_settled_version(participant, pod, look)]
     witness = next((pod for pod in old if pod.name == participant.witness and pod.is_connected), None)
     if witness is None and participant.step is not Step.QUEUED:
         # A rolling update stops the oldest pod last.
-        witness = next((pod for pod in old if pod.is_connected and pod.spec.verifies), None)
+        checked = (pod for pod in old if pod.is_connected and pod.spec.verifies)
+        witness = max(checked, key=lambda pod: pod.serves(look.wall_ms), default=None)
     participant = replace(participant, witness="" if witness is None else witness.name)
     if not old:
         return participant
     is_failing = (witness is not None and witness.is_unwell) or not any(pod.serves(look.wall_ms) for pod in old)
-    return replace(participant, is_failing=is_failing)
+    since_ms = (participant.failing_since_ms or look.wall_ms) if is_failing else 0
+    return replace(participant, is_failing=is_failing, failing_since_ms=since_ms)
 
 
-def _is_new(pod: Pod, look: Look) -> bool:
-    """A pod that has only just started, or that an undone version has left held, says nothing by being unready."""
+def has_outage(participant: Participant, look: Look) -> bool:
+    return participant.is_failing and look.wall_ms >= participant.failing_since_ms + 1000 * OUTAGE_SECONDS
+
+
+def with_ailing_pods(participant: Participant, workload: Workload, look: Look) -> Participant:
+    ailing = [pod.spec.uid for pod in workload.pods if not pod.has_value and not pod.serves(look.wall_ms)]
+    return replace(participant, ailing=tuple(ailing[:MAX_LISTED]))
+
+
+def _speaks_for_settled_version(participant: Participant, pod: Pod, look: Look) -> bool:
+    """Return whether a failure of this pod would be one of the settled version, and not of a release or a start."""
+    if not pod.is_old or pod.name == participant.pod or pod.is_held:
+        return False
+    if participant.restarts and _fresh(participant, [pod]):
+        return False
+    # The pod that was lent may have been the only healthy one.
+    if participant.pod and pod.spec.uid in participant.ailing:
+        return False
     is_young = look.wall_ms < max(pod.spec.created_ms, pod.status.running_since_ms) + 1000 * GRACE_SECONDS
-    return pod.is_held or (pod.status.is_starting and is_young)
+    return not (pod.status.is_starting and is_young)
 
 
 def with_first_pod(participant: Participant, workload: Workload, look: Look, preferred: Iterable[str]) -> Participant:
@@ -116,7 +135,7 @@ def _new_pod(participant: Participant, workload: Workload, preferred: set[str]) 
 def _running_pod(workload: Workload, look: Look) -> Pod | None:
     """Choose a pod that has the version already, or else the newest healthy one, which a rollout does not replace."""
     able = [pod for pod in reversed(workload.pods) if pod.can_reload and not pod.status.is_disrupted]
-    return min(able, key=lambda pod: (not pod.has_value, not pod.serves(look.wall_ms)), default=None)
+    return max(able, key=lambda pod: (pod.has_value, pod.serves(look.wall_ms), pod.is_confirmed), default=None)
 
 
 def _admitted(participant: Participant, pod: Pod, look: Look) -> Participant:
@@ -162,9 +181,13 @@ def _awaiting_restart(participant: Participant, workload: Workload, look: Look) 
 
 
 def _awaits_witness(participant: Participant, workload: Workload, look: Look) -> bool:
-    if not participant.witness or participant.is_failing or has_waited(participant, WITNESS_SECONDS, look):
+    if not participant.witness or workload.document is None:
         return False
-    return workload.document is not None and rolling_update.first_step(workload.kind, workload.document).stops_all
+    if not rolling_update.first_step(workload.kind, workload.document).stops_all:
+        return False
+    if participant.is_failing:  # two checks must do, because an outage lasts longer by this time
+        return look.wall_ms < participant.failing_since_ms + 1000 * OUTAGE_SECONDS / 2
+    return not has_waited(participant, WITNESS_SECONDS, look)
 
 
 def _awaiting(participant: Participant, obstacle: Gap | None, look: Look) -> Participant:

@@ -11,8 +11,10 @@ from typing import Final
 
 from raftsafe.model.canaries import Evidence, Gap, Way
 from raftsafe.model.field_changes import FieldChanges, Reading
+from raftsafe.model.kube import rolling_update
 from raftsafe.model.kube.documents import Document
 from raftsafe.model.kube.pods import mode_for
+from raftsafe.model.kube.workloads import wants_pods
 from raftsafe.node.canaries.report import Fact, Sidecar, digest
 from raftsafe.node.delivery import policy
 from raftsafe.node.kube import census
@@ -91,9 +93,12 @@ class Pod:
         return Fact.UNWELL in self.sidecar.facts
 
     @property
+    def is_confirmed(self) -> bool:
+        return self.is_connected and Fact.UNCONFIRMED not in self.sidecar.facts
+
+    @property
     def is_healthy_with_value(self) -> bool:
-        is_confirmed = self.is_connected and Fact.UNCONFIRMED not in self.sidecar.facts
-        return self.has_value and is_confirmed and self.status.ready
+        return self.has_value and self.is_confirmed and self.status.ready
 
     def serves(self, wall_ms: int) -> bool:
         return self.status.is_stable(wall_ms) and not self.is_unwell
@@ -197,10 +202,19 @@ def survey(
         pods.sort(key=lambda pod: pod.spec.created_ms)
         workloads.pop(name, None)
         reading = pods[-1].spec.reads.of(record.name)
-        if changes.reach(reading) and _uses(record, pods[-1]):
+        may_read_soon = bool(changes.added) and _awaits_release(name, listing.documents.get(name))
+        if (changes.reach(reading) or may_read_soon) and _uses(record, pods[-1]):
             workloads[name] = _describe(record, name, pods, listing, is_reader=changes.are_tried_by(reading))
             readings.add(reading)
     return workloads, by_user.unread(readings)
+
+
+def _awaits_release(name: str, document: Document | None) -> bool:
+    """Return whether a workload has a template without a pod yet, as while it stops the old pod first."""
+    kind = name.split("/")[1]
+    if document is None or not wants_pods(kind, document):
+        return False
+    return not rolling_update.is_observed(document) or not rolling_update.updated(kind, document)
 
 
 def workload_name(pod: census.Pod) -> str:

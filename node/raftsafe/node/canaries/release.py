@@ -10,16 +10,16 @@ from raftsafe.model.canaries import Gap, Step, Way
 from raftsafe.model.kube import rolling_update
 from raftsafe.node.canaries import follow, judge
 from raftsafe.node.canaries.look import Look, Pod, Workload
-from raftsafe.node.store.plan import MAX_LISTED, Participant
+from raftsafe.node.store.plan import Participant
 
 
 def released(participant: Participant, workload: Workload, look: Look) -> Participant:
     """Return a participant as of the release. The pods that are unhealthy now have not failed with the version."""
     if participant.step is Step.QUEUED:
         participant = replace(participant, step=Step.WANTED, since_ms=look.wall_ms)
-    reloading = workload.pods if participant.way is Way.RELOAD else ()
-    ailing = [pod.spec.uid for pod in reloading if not pod.has_value and not pod.serves(look.wall_ms)]
-    return replace(participant, witness="", ailing=tuple(ailing[:MAX_LISTED]))
+    if participant.way is Way.RELOAD:
+        participant = follow.with_ailing_pods(participant, workload, look)
+    return replace(participant, witness="")
 
 
 def with_rollout(participant: Participant, workload: Workload, released_ms: int, look: Look) -> Participant:

@@ -68,7 +68,9 @@ class Participant(Struct, frozen=True, kw_only=True, array_like=True, gc=False):
     witness: PodName = ""
     """The pod with the settled version that repeats its check."""
     ailing: _Ids = ()
-    """The pods that were unhealthy when the version was released to them."""
+    """Its pods that reload, and were unhealthy when one was lent or, later, when the version was released."""
+    failing_since_ms: Millis = 0
+    """Since when `is_failing` has held without a break, or 0."""
 
     @property
     def restarts(self) -> bool:
