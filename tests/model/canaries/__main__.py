@@ -1,7 +1,7 @@
-"""Walks canaries through holds, pauses, marks, unreadiness, deployments, other teams and changes of leader.
+"""Walks canaries through holds, pauses, revoked keys, releases, outages, other teams and changes of leader.
 
-Exit code 1 if a pod gets a value before the held pod has passed although the put did not say so, if a right value is
-undone, if the workload that the put named does not go first, or if a waiting canary keeps committing.
+Exit code 1 if an oracle of oracles.py fails: for example, if a wrong value gets past the held pod, a right one is
+undone or takes too long, a workload is left with too few pods, or a canary never ends.
 """
 
 import argparse

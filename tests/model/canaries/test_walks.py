@@ -6,5 +6,5 @@ from .walk import Walk
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_nothing_gets_past_the_hold(seed):
+def test_every_oracle_holds(seed):
     Walk(seed).run()

@@ -1,253 +1,237 @@
 """One random walk: a random site, one or two writes, and random events until the canaries have ended."""
 
 import random
-import re
 from collections import defaultdict
 
 from raftsafe.model.api import requests
 from raftsafe.model.attributes import Attributes
+from raftsafe.model.levels import Level
 from raftsafe.node.api import always_canary
 from raftsafe.node.store import commands
 
-from .site import NAME, NEW, OTHER, App, Site, is_ready
+from ...unit.node.canaries.apps import SHAPES, App
+from ...unit.node.canaries.cluster import OTHER, STEP_SECONDS, Cluster
+from ...unit.node.canaries.pods import LATE, OLD, RIGHT, WRONG
+from ...unit.node.canaries.world import NAME
+from .oracles import Oracles, Story, Write
 
-MAX_STEPS = 900
-MAX_QUIET_COMMITS = 8
-"""While no pod changes, a canary can still pass its waves and enter its last stage."""
+MAX_STEPS = 1200
+PATIENCE_STEPS = 20
+"""How long a user leaves a blocked canary alone once nothing else is going to happen."""
 EVENTS = (
-    *("leader", "deploy", "kill", "sick", "sidecar") * 2,
-    *(
-        "scale up",
-        "scale down",
-        "no API server",
-        "no control",
-        "no room",
-        "budget",
-        "paused Deployment",
-        "scale to zero",
-    ),
+    *("deploy", "kill", "sick", "sidecar") * 2,
+    *("scale up", "scale down", "scale to zero", "paused Deployment", "no room", "cut off"),
+    *("no API server", "no control", "no controllers", "restart of the store"),
 )
-PROMISE = re.compile(r"one new pod(?: of (\w+) (\S+)/(\S+))? must pass verify")
 
 
 class Walk:
-    def __init__(self, seed, log=lambda line: None):
+    def __init__(self, seed, log=None):
         self.random = random.Random(seed)
-        self.log = log
-        self.site = Site()
-        self.said = {}
-        """What the put has printed, by secret."""
+        self.log = log or (lambda line: None)
+        self.is_logged = log is not None
+        self.site = Cluster(self.random.choice([Level.PLANS - 1, Level.PLANS]))
+        self.story = Story()
         self.later = defaultdict(list)
         self.step = 0
-        self.may_lose_right_value = False
-        """A lasting change has left a workload unable to try a value."""
-        self.holding = {}
-        """The workloads that had a check and replicas at the write, by secret."""
-        self.changed_before_begin = set()
-        """The secrets whose canary had not begun when a workload's spec changed."""
-        self.paused_at = {}
-        self.quiet = None, 0
+        self.leader_changes = self.random.choice([0, 0.02, 0.2, 1])
+        """The chance of one in each step."""
+        self.acts_at = {}
+        """When the user resumes or ends a canary that waits, by secret."""
+        self.logged = None
 
     def run(self):
         """Raises AssertionError."""
         self._build()
+        oracles = Oracles(self.site, self.web, self.story)
         self._plan()
-        self._write(NAME)
-        while self.step < MAX_STEPS and (self.step <= 30 or any(map(self.site.is_on_trial, self.said))):
-            self._take_step()
-            for name in self.said:
-                self._check_hold(name)
-                self._resume_in_time(name)
-            self._check_commits()
-        for name in self.said:
-            self._check_outcome(name)
+        while any(self.later.values()) or any(self.site.secret(name).trying for name in self.story.writes):
+            assert self.step < MAX_STEPS, "a canary never ends"
+            for action in self.later.pop(self.step, ()):
+                action()
+            if self.random.random() < self.leader_changes:
+                self.site.change_leader()
+            self.site.step()
+            self._log_state()
+            oracles.after_step()
+            for name in self.story.writes:
+                self._act_as_user(name, oracles)
+            self.step += 1
+        self.site.restarts_allowed = True
+        oracles.at_end()
 
-    def _take_step(self):
-        """A put that waits takes steps too, so that anything can happen before the leader's first decision."""
-        actions = self.later[self.step]
-        while actions:
-            actions.pop(0)()
-        self.site.step()
-        self._log_state()
-        self.step += 1
-
-    # -- the site and its events --
+    # -- the site --
 
     def _build(self):
-        pick = self.random.choice
-        shape = pick([{}, {}, {}, {"kind": "StatefulSet"}, {"recreates": True}])
-        self.web = App(self.site, "shop/web", pick([1, 2, 2, 3, 4]), "key", warm_up=pick([0, 0, 20]), **shape)
-        if worker := pick(["", "plain", "plain", "refused"]):
-            App(self.site, "shop/jobs", pick([1, 2]), "" if worker == "plain" else worker)
+        pick, site = self.random.choice, self.site
+        both = {"secrets": (NAME, OTHER)}
+        shape = pick(["rolling"] * 4 + list(SHAPES))
+        settings = {"start_seconds": pick([4, 4, 20]), "watch": pick([None, None, None, 0])}
+        settings["symptom"] = pick(["", "", "", "unready", "crash"])
+        self.web = App(site, "web", pick([1, 2, 2, 3, 4, 8]), check="key", **settings, **SHAPES[shape], **both)
+        if worker := pick(["", "plain", "plain", "plain", "refused"]):
+            check = "" if worker == "plain" else worker
+            App(site, "jobs", pick([1, 2]), check=check, **SHAPES[pick(["rolling"] * 4 + list(SHAPES))], **both)
         if check := pick(["", "", "", "ok", "down"]):
-            App(self.site, "guest/reports", pick([1, 2]), check)
-        self.reloaders = [self.site.create(f"cache-{n}", "default", restart=False) for n in range(pick([0, 0, 1, 3]))]
-        for pod in self.reloaders:
-            pod.start()
-        self.site.settle()
-        obstacle = pick(["", "", "", "", "", "strict budget", "budget", "no permission", "unhealthy", "missing secret"])
-        if obstacle.endswith("budget"):
-            self.site.add_budget(self.web, allowed=int(obstacle == "budget" and len(self.web.pods) > 1))
-        self.site.evictions_allowed = obstacle != "no permission"
-        if obstacle == "unhealthy":
+            App(site, "guest/reports", pick([1, 2]), check=check, **both)
+        if replicas := pick([0, 0, 1, 3]):
+            App(site, "cache", replicas, notify="http", **both)
+        self._roll_out()
+        restarted_at = site.now
+        for app in site.apps:
+            app.restart(site.now)
+        self._roll_out()
+        self.story.restart_seconds = site.now - restarted_at
+        site.run(20)
+        for app in site.apps:
+            app.restarts = 0
+        self._add_obstacle(pick([""] * 9 + ["revoked"] * 3 + ["no permission", "unhealthy", "missing secret"]))
+        self.log(f"level {site.store.level}, web {settings}, revoked: {site.is_old_key_revoked}, {self.story}")
+        self.log(f"{[(app.full_name, app.spec, app.template.check) for app in site.apps]}")
+
+    def _roll_out(self):
+        self.site.until(lambda: all(app.is_rolled_out for app in self.site.apps), 600)
+
+    def _add_obstacle(self, obstacle):
+        site = self.site
+        if obstacle == "revoked":
+            site.is_old_key_revoked = True
+        elif obstacle:
+            self.story.events.add((obstacle, self.web))
+        if obstacle == "no permission":
+            self._for_a_while(site, "restarts_allowed", False, self.random.choice([20, 200]))
+        elif obstacle == "unhealthy":
             for pod in self.web.pods:
-                pod.sick_until = self.site.now + pick([20, 200])
-        if obstacle == "missing secret":
-            self.web.missing = ("shop/legacy",)
-            self.later[40].append(lambda: setattr(self.web, "missing", ()))
-        self.site.run(5)
-        self.log(f"{[(app.full_name, app.spec['replicas'], app.check) for app in self.site.apps]} {shape} {obstacle}")
+                pod.sick_until = site.now + self.random.choice([20, 200])
+        elif obstacle == "missing secret":
+            self._for_a_while(self.web, "missing", ("shop/legacy",), 60)
+        site.run(10)
 
     def _plan(self):
         pick = self.random.choice
+        first = 3
+        self.later[first].append(lambda: self._write(NAME))
+        if self.random.random() < 0.25 and not self.site.is_old_key_revoked:
+            self.later[first + pick([0, 0, 1, 3, 8, 25, 60])].append(lambda: self._write(OTHER))
         if self.random.random() < 0.25:
-            self.later[pick([0, 0, 1, 3, 25])].append(lambda: self._write(OTHER))
-        for _ in range(pick([0, 1, 2, 2, 3, 4])):
-            app = pick([self.web, self.web, *self.site.apps])
-            event = pick(EVENTS)
-            steps = self.random.randint(3, 30)
-            when = self.random.randrange(pick([2, 4, 12, 40, 90]))
-            self.later[when].append(lambda event=event, app=app, steps=steps: self._disturb(event, app, steps))
+            self.later[first + pick([-3, -2, -1, 0, 0, 1, 5])].append(self._release)
+        if self.site.store.level < Level.PLANS and self.random.random() < 0.5:
+            self.later[self.random.randrange(70)].append(lambda: self.site.raise_level(Level.PLANS))
+        for _ in range(pick([0, 0, 1, 2, 2, 3, 4])):
+            event = pick(EVENTS), pick([self.web, self.web, *self.site.apps]), self.random.randint(3, 45)
+            when = first + self.random.randrange(pick([2, 4, 12, 40, 90]))
+            self.later[when].append(lambda event=event: self._disturb(*event))
+
+    # -- users --
 
     def _write(self, name):
-        if not self.site.api_is_up:
-            return
-        pause = self.random.random() < 0.3
-        if self.random.random() < 0.4:
-            self.site.wrong.add(name)
-        is_marked = not pause and self.step % 2 == len(self.site.apps) % 2
+        site = self.site
+        value = self.random.choice([RIGHT, RIGHT, RIGHT, WRONG, WRONG, LATE])
+        pause = self.random.random() < 0.2
+        is_marked = not pause and self.random.random() < 0.3
         if is_marked:
-            self.site.do(commands.PatchMeta, name=name, attributes=Attributes(always_canary=True))
-        request = requests.Put(fields={"value": b"two"}, canary=not is_marked)
-        request = always_canary.as_required(self.site.store.get(name), request)
-        self.site.put(b"two", canary=request.canary, pause=pause, name=name)
-        self.holding[name] = [app for app in self.site.apps if app.check and app.spec["replicas"]]
-        self.said[name] = self.site.advice(name, self._take_step)
-        self.log(f"put {name}, wrong: {name in self.site.wrong}, paused: {pause}\n{self.said[name]}")
+            site.do(commands.PatchMeta, name=name, attributes=Attributes(always_canary=True))
+        request = requests.Put(fields={"value": value.encode()}, canary=not is_marked)
+        site.put(value, name, canary=always_canary.as_required(site.secret(name), request).canary, pause=pause)
+        self.story.writes[name] = Write(value, site.secret(name).version, site.now, pause)
+        self.log(f"{self.step}: put {name} {value}, paused: {pause}")
+
+    def _release(self):
+        self.log(f"{self.step}: release")
+        self.story.release_at = self.site.now
+        for app in self.site.apps:
+            if app.namespace == "shop" and app.template.restarts:
+                app.deploy()
+
+    def _act_as_user(self, name, oracles):
+        """Resume a pause some time after it is complete, and end a canary that stays blocked."""
+        site = self.site
+        canary = site.secret(name).trying
+        is_offered = site.offered(name) is not None
+        is_stuck = site.outcome(name) == "blocked" and not site.plan(name).behind and not any(self.later.values())
+        if not (is_offered or is_stuck):
+            self.acts_at.pop(name, None)
+            return
+        delay = self.random.choice([0, 10, 50]) if canary.is_paused else PATIENCE_STEPS
+        if self.step < self.acts_at.setdefault(name, self.step + delay):
+            return
+        del self.acts_at[name]
+        if canary.is_paused:
+            self.log(f"{self.step}: resume {name}")
+            site.resume(name)
+            return
+        oracles.while_blocked(name)
+        self.log(f"{self.step}: the user ends {name}")
+        self.story.writes[name].is_ended_by_user = True
+        (site.promote if self.story.writes[name].value == RIGHT else site.undo)(name)
+
+    # -- events --
 
     def _disturb(self, event, app, steps):
         site = self.site
-        if not site.api_is_up and event not in ("leader", "sick"):
+        if not site.api_is_up and event not in ("sick", "restart of the store"):
             return
         self.log(f"{self.step}: {event}, {app.name}, {steps} steps")
-        if event == "leader":
-            site.change_leader()
-        elif event == "deploy":
+        self.story.events.add((event, app))
+        if event == "deploy":
+            self.story.deployments[app] += 1
             app.deploy()
         elif event == "kill" and app.pods:
-            app.remove(self.random.choice(app.pods))
-            app.reconcile()  # a real pod is listed as terminating until its successor exists
+            self.random.choice(app.pods).delete()
         elif event == "sick":
-            # A pod with the new value that fails would rightly undo it.
-            for pod in app.pods:
-                if is_ready(pod) and NEW not in pod.started.values() and self.random.random() < 0.8:
-                    pod.sick_until = site.now + 3 * steps
+            # A pod with the new value that fails would rightly undo it, and one that reloads may be about to get it.
+            for pod in app.ready if app.template.restarts else ():
+                if {value for _, value in pod.seen} == {OLD} and self.random.random() < 0.8:
+                    pod.sick_until = site.now + STEP_SECONDS * steps
         elif event == "sidecar" and app.ready:
             app.ready[-1].sidecar_down_until = site.now + steps
-        elif event.startswith("scale") or event == "budget":
-            self._resize(event, app)
+        elif event.startswith("scale"):
+            app.change(replicas={"scale up": app.replicas + 1, "scale down": max(1, app.replicas - 1)}.get(event, 0))
+        elif event == "restart of the store":
+            site.restart_store()
         else:
             self._interrupt(event, app, steps)
 
     def _interrupt(self, event, app, steps):
         site = self.site
         if event == "paused Deployment" and app.kind == "Deployment":
-            self._note_change_of_spec()
-            self._for_a_while(app.spec, "paused", True, steps)
+            app.change(paused=True)
+            self.later[self.step + steps].append(lambda: app.change(paused=False))
         elif event == "no API server":
-            self._for_a_while(vars(site), "api_is_up", False, min(steps, 12))
+            self._for_a_while(site, "api_is_up", False, min(steps, 20))
         elif event == "no control":
-            self._for_a_while(vars(site), "control_is_up", False, steps)
+            self._for_a_while(site, "control_is_up", False, steps)
+        elif event == "no controllers":
+            self._for_a_while(site, "controllers_are_up", False, steps)
         elif event == "no room":
-            self._for_a_while(vars(app), "can_schedule", False, steps)
+            self._for_a_while(app, "can_schedule", False, steps)
+        elif event == "cut off" and app.pods:
+            self._for_a_while(self.random.choice(app.pods), "is_cut_off", True, steps)
 
-    def _resize(self, event, app):
-        self._note_change_of_spec()
-        replicas = app.spec["replicas"]
-        if event == "budget":
-            self.site.add_budget(app, allowed=0)
-        else:
-            app.spec["replicas"] = {"scale up": replicas + 1, "scale down": max(1, replicas - 1)}.get(event, 0)
-        if event != "scale up":
-            self.may_lose_right_value |= event == "scale to zero" or app.kind == "StatefulSet" or "strategy" in app.spec
-
-    def _note_change_of_spec(self):
-        for name in self.holding:
-            record = self.site.store.get(name)
-            if record.trying is not None and record.index == record.trying.index:
-                self.changed_before_begin.add(name)
-
-    def _for_a_while(self, settings, key, value, steps):
-        settings[key] = value
-        self.later[self.step + steps].append(lambda: settings.update({key: not value}))
-
-    def _resume_in_time(self, name):
-        """Act as a user who resumes a pause some time after it is complete, or gives up waiting for that."""
-        record = self.site.store.get(name)
-        if record.trying is None or not record.trying.is_paused:
-            return
-        pause = self.site.drivers[self.site.leader].pause(record)
-        is_stuck = self.may_lose_right_value and self.step > 150
-        if is_stuck or (pause is not None and pause.complete):
-            self.paused_at.setdefault(name, self.step + self.random.choice([0, 10, 50]))
-        if self.step >= self.paused_at.get(name, MAX_STEPS):
-            self.log(f"{self.step}: resume {name}")
-            self.site.do(commands.Resume, name=name)
-
-    # -- the oracles --
-
-    def _is_promised(self, name):
-        """Whether the put has not said that some pod may get the value before a held one."""
-        said = self.said[name]
-        if "has not begun yet" in said and name in self.changed_before_begin:
-            return []
-        if match := PROMISE.search(said):
-            return [app for app in self.site.apps if app.check and match[3] in (None, app.name)]
-        if "despite the hold" in said or "cannot spare a pod" in said:
-            return []
-        return self.holding[name]
-
-    def _check_hold(self, name):
-        holders = self._is_promised(name)
-        if not holders or any(name in pod.verified for app in holders for pod in app.created):
-            return
-        early = [pod.name for pod in self.reloaders if pod.sidecar.placed[name] == NEW]
-        for app in self.site.apps:
-            with_value = [pod for pod in app.pods if pod.started.get(name) == NEW]
-            early += [pod.name for pod in with_value if app not in holders or is_ready(pod)]
-        assert not early, f"{early} got {name} before a held pod had passed"
-
-    def _check_commits(self):
-        pods = [(pod.uid, pod.condition["status"], bool(pod.sidecar)) for pod in self.site.listed]
-        if pods != self.quiet[0]:
-            self.quiet = pods, self.site.store.index
-        commits = self.site.store.index - self.quiet[1]
-        assert commits <= MAX_QUIET_COMMITS * len(self.said), "a waiting canary keeps committing"
-
-    def _check_outcome(self, name):
-        site = self.site
-        assert not site.is_on_trial(name), f"the canary of {name} never ends"
-        holders = self._is_promised(name)
-        if name in site.wrong:
-            if self.web in holders and all(app.check != "ok" for app in holders):
-                assert site.is_undone(name), f"the wrong value of {name} has passed"
-        elif site.is_undone(name):
-            # Without a hold, a pod can fail for either of two secrets, and the undo names the other one.
-            is_unprotected = bool(site.wrong) and not all(self.web in self._is_promised(each) for each in self.said)
-            was_warned = "can undo a right value" in self.said[name]
-            why = site.store.get(name).canary.why
-            assert self.may_lose_right_value or is_unprotected or was_warned, f"right value of {name} undone: {why}"
+    def _for_a_while(self, owner, attribute, value, steps):
+        if (before := getattr(owner, attribute)) != value:
+            setattr(owner, attribute, value)
+            self.later[self.step + steps].append(lambda: setattr(owner, attribute, before))
 
     def _log_state(self):
-        state = [
-            f"{pod.name}{list(getattr(pod, 'started', {}).values())}{'' if is_ready(pod) else '!'}"
-            for pod in self.site.listed
-        ]
-        for name in self.said:
-            record = self.site.store.get(name)
-            first_pods = record.trying.first_pods if record.trying else ()
-            state.append([(first.workload, first.evict, first.uid, first.outcome) for first in first_pods])
-            state += [record.trying and (record.trying.wave, record.trying.restart_stage), record.skipped]
-        if state != getattr(self, "_logged", None):
-            self.log(f"{self.step}: {state}")
-        self._logged = state
+        if not self.is_logged:
+            return
+        lines = [str(self.site.pods)]
+        for name in self.story.writes:
+            plan = self.site.plan(name)
+            marks = {"released": plan.released_ms, "blocked": plan.is_blocked, "behind": plan.behind}
+            lines.append(f"{name} {self.site.verdict(name) or [mark for mark, is_set in marks.items() if is_set]}")
+            for each in plan.participants:
+                facts = (
+                    each.step,
+                    each.pod,
+                    each.obstacle,
+                    each.restart_generation,
+                    each.old,
+                    "failing" * each.is_failing,
+                )
+                lines.append(f"  {each.workload} {' '.join(map(str, filter(None, facts)))}")
+        if lines != self.logged:
+            changed = [line for line in lines if line not in (self.logged or ())]
+            self.log(f"{self.step}: " + "\n    ".join(changed))
+        self.logged = lines

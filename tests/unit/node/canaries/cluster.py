@@ -1,250 +1,262 @@
-"""A store with pods as Kubernetes lists them: real drivers, observer, census and subscribers, and a fake API server."""
+"""A store of three nodes in a model of Kubernetes. The drivers, observer, census, store and gate are real."""
 
 import asyncio
-import dataclasses
+import functools
 import itertools
-import json
 import re
-from datetime import UTC, datetime
+from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
+from urllib.parse import parse_qs
 
-from raftsafe.node.api import views
-from raftsafe.node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, CanaryDriver
+import msgspec
+
+from raftsafe.model.canaries import Gap
+from raftsafe.node.api import canary_views
+from raftsafe.node.audit.audit_log import NodeAudit
+from raftsafe.node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, MAX_PAUSE_SECONDS, CanaryDriver
 from raftsafe.node.canaries.observer import PodObserver
+from raftsafe.node.certificates.trials import TrialChecker
 from raftsafe.node.delivery.receipts import Receipt
-from raftsafe.node.delivery.rollout import standing_of
-from raftsafe.node.delivery.subscriber import Subscriber, Subscription
+from raftsafe.node.delivery.rollout import concerns
+from raftsafe.node.kube import census
 from raftsafe.node.kube.kube_api import ApiUnavailable
-from raftsafe.node.store import commands as c
+from raftsafe.node.raft.staleness import StalenessAnnouncer
+from raftsafe.node.store import commands, findings, proposing, verdict_lookup
 from raftsafe.node.store.levels import NEWEST
+from raftsafe.node.store.plan import Plan
 from raftsafe.node.store.records import Record
-from raftsafe.sidecar.wire import messages as m
-from raftsafe.sidecar.wire import names
+from raftsafe.node.store.verdict import Verdict
+from raftsafe.node.writes.committer import Committer
 
-from .world import NAME, NODES, World
+from . import control
+from .apps import App
+from .pods import OLD, Pod
+from .world import NAME, NODES, Raft, World, content, open_value
 
-PROBE = {"periodSeconds": 1}
+OTHER = "shop/mail"
+STEP_SECONDS = 2
+LONGER_THAN_ANY_LIMIT = 1000
+_LIST = re.compile(r"/apis?/(?:apps/)?v1(?:/namespaces/([\w-]+))?/(\w+)\?(.*)")
 
 
-def timestamp(seconds: float) -> str:
-    return datetime.fromtimestamp(int(seconds), UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-
-
-class Pod:
-    """A Pod object, and its sidecar once it has started."""
-
-    def __init__(self, cluster: Cluster, name: str, account: str, kind: str, restart: bool, probe: Any) -> None:
-        self.cluster, self.name, self.account, self.restart = cluster, name, account, restart
-        self.uid, self.node = f"uid-{next(cluster.uids)}", NODES[len(cluster.listed) % len(NODES)]
-        self.sidecar: Subscriber | None = None
-        self.report: dict[str, Any] = {}
-        self.versions: list[int] = []
-        owner = name.rpartition("-")[0] + ("-5d8f" if kind == "ReplicaSet" else "")
-        env = [{"name": "SAFE_TARGET", "value": "/s"}, {"name": "SAFE_NOTIFY", "value": "restart" if restart else ""}]
-        self.container: dict[str, Any] = {"name": "app", "restartCount": 0, "ready": False, "state": {"waiting": {}}}
-        self.condition = {"type": "Ready", "status": "False", "lastTransitionTime": timestamp(cluster.now)}
-        self.object: dict[str, Any] = {
-            "metadata": {
-                "namespace": "shop",
-                "name": name,
-                "uid": self.uid,
-                "creationTimestamp": timestamp(cluster.now),
-                "labels": {"pod-template-hash": "5d8f"},
-                "ownerReferences": [{"controller": True, "kind": kind, "name": owner}] if kind else [],
-            },
-            "spec": {
-                "serviceAccountName": account,
-                "initContainers": [{"name": "safe", "restartPolicy": "Always", "env": env}],
-                "containers": [{"name": "app", "readinessProbe": probe}],
-            },
-            "status": {"conditions": [self.condition], "containerStatuses": [self.container]},
-        }
-
-    def start(self, ready: bool = True, tries: bool = True, notify: str = "http", verifies: bool = False) -> Pod:
-        self.object["spec"]["nodeName"] = "worker"
-        namespace = self.object["metadata"]["namespace"]
-        want = frozenset({NAME, *self.cluster.other_secrets})
-        asked = Subscription(namespace, self.account, self.name, self.uid, want=want, pod_uid=self.uid)
-        asked = dataclasses.replace(asked, notify_kind="restart" if self.restart else notify, verifies=verifies)
-        if self.restart:
-            asked = dataclasses.replace(asked, pinned=frozenset(names.ALL_PINNED), tries_at_startup=tries)
-        self.sidecar = Subscriber(1, dataclasses.replace(asked, is_new=True), {}, 1, False)
-        self.receipt()
-        self.container["state"] = {"running": {"startedAt": timestamp(self.cluster.now)}}
-        if ready:
-            self.set_ready(True)
-        return self
-
-    def receipt(self) -> Receipt:
-        sidecar, record, wall_ms = self.sidecar, self.cluster.record, int(self.cluster.now * 1000)
-        assert sidecar is not None
-        version = max(sidecar.version_due(record, wall_ms).version, sidecar.versions.get(NAME, 0))
-        if version not in self.versions:
-            self.versions.append(version)
-        others = [self.cluster.store.get(name) for name in self.cluster.other_secrets]
-        other_versions = {other.name: sidecar.version_due(other, wall_ms).version for other in others}
-        sidecar.versions = sidecar.placed = {NAME: version, **other_versions}
-        index = max(each.index for each in (record, *others))
-        sidecar.is_new, sidecar.index, sidecar.at_ms = False, index, wall_ms
-        sidecar.report = m.Report(**{"told": index, **self.report})
-        return sidecar.receipt(self.node)
-
-    def add_init_container(self, **spec: str) -> dict[str, Any]:
-        """Add a running init container to the application, and return its status."""
-        status = {"name": "proxy", "ready": True, "state": {"running": {"startedAt": timestamp(self.cluster.now)}}}
-        self.object["spec"]["initContainers"].append({"name": "proxy", **spec})
-        self.object["status"]["initContainerStatuses"] = [status]
-        return status
-
-    def set_ready(self, ready: bool) -> None:
-        self.container["ready"] = ready
-        self.condition.update(status=str(ready), lastTransitionTime=timestamp(self.cluster.now))
-
-    def crash(self, reason: str = "Error") -> None:
-        """The kubelet has restarted the container already."""
-        self.container["restartCount"] += 1
-        ended = {"exitCode": 1, "reason": reason, "finishedAt": timestamp(self.cluster.now)}
-        self.container["lastState"] = {"terminated": ended}
-
-    def terminate(self) -> None:
-        self.object["metadata"]["deletionTimestamp"] = timestamp(self.cluster.now)
-        self.set_ready(False)
-
-    def disconnect(self, goodbye: bool) -> None:
-        self.cluster.departed.append(self.receipt().departed(int(self.cluster.now * 1000), goodbye))
-        self.sidecar = None
-
-    def delete(self, goodbye: bool = True) -> None:
-        self.disconnect(goodbye)
-        self.cluster.listed.remove(self)
+@functools.lru_cache(maxsize=256)
+def _parsed(pod: bytes) -> census.Pod | None:
+    """Remember what the census makes of a pod. That is half the work of a look, and most pods have not changed."""
+    return census.Census(None, "raftsafe", None)._parse_pod(msgspec.json.decode(pod))
 
 
 class Cluster(World):
-    grants: tuple[str, ...] = ("shop/web", "shop/api")
-    other_secrets: tuple[str, ...] = ()
-    """What all pods use besides NAME."""
+    """It has the secrets NAME and OTHER, with the value OLD."""
 
-    def __init__(self, level: int = NEWEST) -> None:
-        self.listed: list[Pod] = []
-        self.uids = itertools.count()
-        self.api_is_up, self.restarts_allowed = True, True
-        self.evictions_allowed = False
-        self.budgets: list[dict[str, Any]] = []
-        self.workloads: dict[str, Any] = {}
-        """The spec of each workload in the namespace shop, by plural/name."""
-        self.workload_status, self.may_list_workloads = 200, True
+    def __init__(self, level: int = NEWEST, grants: tuple[str, ...] = ("shop/*", "guest/*")) -> None:
         super().__init__(level)
-        self.put(b"one")
-        self.step(FIRST_REPORT_DELAY_SECONDS)
+        self.grants = grants
+        self.apps: list[App] = []
+        self.uids = itertools.count()
+        self.is_old_key_revoked = False
+        self.api_is_up = self.control_is_up = self.controllers_are_up = self.restarts_allowed = True
+        self.requests = 0
+        self.extra_failover_seconds = 0.0
+        self.admits_before_upgrade: Callable[[Pod], bool] | None = None
+        """While this is set, no driver runs, and it says which pods get the version on trial."""
+        self.began = self.now
+        self._turns = itertools.count()
+        self.committers: dict[str, Committer] = {}
+        self.drivers = {name: self._driver(name) for name in NODES}
+        for name in (NAME, OTHER):
+            self.put(OLD, name, canary=False)
+        self.now += FIRST_REPORT_DELAY_SECONDS
 
-    def put(self, value: bytes, canary: bool = False, pause: bool = False, name: str = NAME) -> None:
-        content = {"fields": (("value", 1),), "generation": 1, "write_id": value, "sealed": value}
-        self.do(c.Put, name=name, grants=self.grants, canary=canary, pause=pause, **content)
+    def add(self, *arguments: Any, **settings: Any) -> App:
+        """Create an App, and let its pods start and run for a while."""
+        app = App(self, *arguments, **settings)
+        for _ in range(100):
+            self.step()
+            if app.is_rolled_out:
+                break
+        self.step(30)
+        app.fewest_ready = len(app.ready)
+        return app
 
-    def do(self, kind: Any, **more: Any) -> dict[str, Any]:
-        return super().do(kind, **{"t": int(self.now * 1000), **more})
+    @property
+    def pods(self) -> list[Pod]:
+        return [pod for app in self.apps for pod in app.listed]
 
-    def create(
-        self, name: str, account: str = "web", kind: str = "ReplicaSet", restart: bool = True, probe: Any = PROBE
-    ) -> Pod:
-        """Create a Pending pod. Its workload has the name up to the last hyphen."""
-        self.listed.append(Pod(self, name, account, kind, restart, probe))
-        return self.listed[-1]
+    # -- what users do --
 
-    def run(self, seconds: int) -> None:
-        for _ in range(seconds):
+    def put(self, value: str | dict[str, str], name: str = NAME, canary: bool = True, **more: Any) -> None:
+        fields = content({"value": value} if isinstance(value, str) else value)
+        more = {"grants": self.grants, "write_id": self.token(8), **fields, **more}
+        answer = self.do(commands.Put, name=name, canary=canary, **more)
+        assert answer["ok"], answer
+        self.began = self.now
+
+    def promote(self, name: str = NAME) -> None:
+        record = self.secret(name)
+        verdict = findings.on_promotion(record.trying, by="me")
+        assert self.apply(proposing.settlement(record, verdict, self.origin(), self.store.level))["ok"]
+
+    def resume(self, name: str = NAME, **more: Any) -> None:
+        assert self.do(commands.Resume, name=name, **more)["ok"]
+
+    def undo(self, name: str = NAME) -> None:
+        assert self.do(commands.Undo, name=name)["ok"]
+
+    def confirm_as_applier(self) -> None:
+        record = self.record
+        noted = {"index": record.index, "version": record.version, "outcome": "confirmed"}
+        assert self.do(commands.NoteApplier, name=NAME, **noted)["ok"]
+
+    # -- what users see --
+
+    def plan(self, name: str = NAME) -> Plan:
+        canary = self.secret(name).trying
+        return (canary and canary.plan) or Plan()
+
+    def verdict(self, name: str = NAME) -> Verdict | None:
+        found = verdict_lookup.latest(self.secret(name))
+        return None if found is None else found[1]
+
+    def outcome(self, name: str = NAME) -> str:
+        """Return passed, untried, undone, blocked or running."""
+        if self.secret(name).trying:
+            return "blocked" if self.plan(name).is_blocked else "running"
+        return type(self.verdict(name)).__name__.lower()
+
+    def why(self, name: str = NAME) -> str:
+        return self.secret(name).canary.why
+
+    def gaps(self, name: str = NAME) -> dict[str, Gap]:
+        """Return the obstacles of a running canary, or the gaps of an ended one, by the workload's short name."""
+        obstacles = [(each.workload, each.obstacle) for each in self.plan(name).participants if each.obstacle]
+        return {key.rpartition("/")[2]: gap for key, gap in (*obstacles, *verdict_lookup.gaps(self.secret(name)))}
+
+    def offered(self, name: str = NAME) -> list[str] | None:
+        """Return the pods that a pause offers for a user's check, or None while the user has to wait."""
+        pause = canary_views.pause(self.secret(name), self.wall_ms)
+        return sorted(pause.pods) if pause and pause.complete else None
+
+    @property
+    def seconds(self) -> float:
+        """The time since the last put."""
+        return self.now - self.began
+
+    # -- time --
+
+    def step(self, seconds: float = STEP_SECONDS) -> None:
+        self.now += seconds
+        is_announced = any(any(parts.values()) for parts in self.announcements.values())
+        if (self.store.canaries() or is_announced) and not self.admits_before_upgrade:
+            asyncio.run(self._step_drivers())
+        if self.api_is_up and self.control_is_up and self.restarts_allowed and not self.admits_before_upgrade:
+            control.reconcile(self)
+        for app in self.apps:
+            app.run_pods()
+            if self.api_is_up and self.controllers_are_up:
+                app.reconcile()
+
+    def run(self, seconds: float) -> None:
+        for _ in range(int(seconds // STEP_SECONDS)):
             self.step()
 
-    def finish(self) -> str:
-        """Run until the canary ends, for at most 15 minutes, and return its outcome."""
-        for _ in range(300):
-            if self.outcome == "running":
-                self.step(3)
-        return self.outcome
+    def wait_long(self) -> None:
+        for _ in range(LONGER_THAN_ANY_LIMIT // 20):
+            self.step(20)
 
-    def step(self, seconds: float = 1.0) -> None:
-        async def all_drivers() -> None:
-            for driver in self.drivers.values():
-                await self.look(driver)
-            await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
+    def until(self, condition: Callable[[], Any], seconds: float = 400) -> None:
+        deadline = self.now + seconds
+        while not condition():
+            assert self.now < deadline, f"{self.pods} {self.plan()} {self.verdict()}"
+            self.step()
 
-        self.now += seconds
-        asyncio.run(all_drivers())
-        for pod in self.listed:
-            if pod.sidecar is not None:
-                pod.receipt()
+    def finish(self, name: str = NAME) -> str:
+        """Run until a canary ends or is blocked, and return its outcome."""
+        began = self.now
+        while self.outcome(name) == "blocked" and self.now <= began + MAX_PAUSE_SECONDS:
+            self.step()
+        while self.outcome(name) == "running" and self.now < began + LONGER_THAN_ANY_LIMIT:
+            self.step(STEP_SECONDS if self.now < began + 200 else 3 * STEP_SECONDS)
+        return self.outcome(name)
 
-    def driver(self, name: str) -> CanaryDriver:
-        async def receipts(record: Record) -> list[Receipt]:
-            return [pod.receipt() for pod in self.listed if pod.sidecar and pod.node == name]
+    async def _step_drivers(self) -> None:
+        for name, driver in self.drivers.items():
+            if name not in self.gone | self.stale:
+                await driver.step()
+        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
+        # A driver only logs its own errors.
+        errors = [pace.error for pace in self.drivers[self.leader]._paces.values() if pace.error]
+        assert all(error.startswith("the API server does not list") for error in errors), errors
 
-        async def connected(record: Record) -> list[Any]:
-            return [
-                standing_of(record, one, int(self.now * 1000), False, record.index) for one in await receipts(record)
-            ]
+    # -- the store's nodes --
 
-        driver = super().driver(name)
-        api: Any = SimpleNamespace(request=self._list, may_restart=self._may_restart, may_evict=self._may_evict)
-        driver._connected, driver._receipts = connected, receipts
-        driver._observer = PodObserver(api, "raftsafe", driver._clock)
-        return driver
+    def store_node(self) -> str:
+        serving = [name for name in NODES if name not in self.gone | self.stale]
+        return serving[next(self._turns) % len(serving)]
 
-    async def _list(self, method: str, path: str, most: int) -> tuple[int, dict[str, str], bytes]:
+    def change_leader(self) -> None:
+        """The new leader knows nothing of the canaries but what is stored."""
+        following = NODES[NODES.index(self.leader) + 1 :] + NODES
+        self.leader = next(name for name in following if name not in self.gone | self.stale)
+        self.now -= FIRST_REPORT_DELAY_SECONDS  # its process is not new
+        self.drivers[self.leader] = self._driver(self.leader)
+        self.now += FIRST_REPORT_DELAY_SECONDS
+
+    def restart_store(self) -> None:
+        self.announcements.clear()
+        self.drivers = {name: self._driver(name) for name in NODES}
+
+    def lose(self, node: str) -> None:
+        """Its pods go to the others."""
+        self.gone.add(node)
+        self.announcements.pop(node, None)
+        if self.leader == node:
+            self.change_leader()
+        for pod in self.pods:
+            pod.node = self.store_node() if pod.node == node else pod.node
+
+    def hang_disk(self, node: str) -> None:
+        """The node stays connected, but its reports do not follow the store."""
+        self.stale.add(node)
+        StalenessAnnouncer(Raft(self, node)).announce()
+
+    def _driver(self, name: str) -> CanaryDriver:
+        raft: Any = Raft(self, name)
+        api: Any = SimpleNamespace(request=self._request, may_restart=self._may_restart)
+        plaintext: Any = SimpleNamespace(open_value=open_value)
+        self.committers[name] = Committer(raft, self.store, NodeAudit(name, self.clock))
+        observer = PodObserver(api, "raftsafe", self.clock)
+        observer._census._parse_pod = lambda listed: _parsed(msgspec.json.encode(listed))
+        return CanaryDriver(
+            raft,
+            self.store,
+            self.committers[name],
+            self.clock,
+            name,
+            receipts=functools.partial(self._receipts, name),
+            observer=observer,
+            checker=TrialChecker(plaintext),
+            extra_failover_seconds=lambda member: self.extra_failover_seconds,
+        )
+
+    async def _receipts(self, node: str, record: Record) -> list[Receipt]:
+        receipts = (pod.stream.receipt(node) for pod in self.pods if pod.node == node and pod.is_connected)
+        return [receipt for receipt in receipts if concerns(record, receipt)]
+
+    # -- the API server --
+
+    async def _request(self, method: str, path: str, most: int) -> tuple[int, dict[str, str], bytes]:
+        self.requests += 1
         if not self.api_is_up:
             raise ApiUnavailable("it cannot be reached")
-        if "/poddisruptionbudgets?" in path:
-            return 200, {}, json.dumps({"metadata": {}, "items": self.budgets}).encode()
-        if listed := re.match(r"/apis/apps/v1/namespaces/shop/(\w+)\?", path):
-            return self._list_workloads(listed[1])
-        if (workload := path.removeprefix("/apis/apps/v1/namespaces/shop/")) != path:
-            if workload not in self.workloads:
-                return 404, {}, b"{}"
-            return self.workload_status, {}, json.dumps({"spec": self.workloads[workload]}).encode()
-        items = [pod.object for pod in self.listed if f"%21%3D{pod.object['status'].get('phase')}" not in path]
-        return 200, {}, json.dumps({"metadata": {}, "items": items}).encode()
-
-    def _list_workloads(self, plural: str) -> tuple[int, dict[str, str], bytes]:
-        items = [
-            {"metadata": {"namespace": "shop", "name": path.partition("/")[2]}, "spec": spec or {}}
-            for path, spec in self.workloads.items()
-            if path.startswith(f"{plural}/")
-        ]
-        status = self.workload_status if self.may_list_workloads else 403
-        return status, {}, json.dumps({"metadata": {}, "items": items}).encode()
+        namespace, plural, query = _LIST.fullmatch(path).groups()
+        apps = [app for app in self.apps if namespace in (None, app.namespace)]
+        if plural == "pods":
+            items = [pod.document() for app in apps for pod in app.listed]
+        else:
+            name = parse_qs(query).get("fieldSelector", [""])[0].removeprefix("metadata.name=")
+            items = [app.document() for app in apps if f"{app.kind.lower()}s" == plural and name in ("", app.name)]
+        return 200, {}, msgspec.json.encode({"metadata": {}, "items": items})
 
     async def _may_restart(self, account_namespace: str, account: str, namespace: str) -> bool:
         return self.restarts_allowed and (account_namespace, account) == ("raftsafe", "safe-control")
-
-    async def _may_evict(self, account_namespace: str, account: str, namespace: str) -> bool:
-        return self.evictions_allowed and (account_namespace, account) == ("raftsafe", "safe-control")
-
-    @property
-    def outcome(self) -> str:
-        canary = self.record.canary
-        if canary is None:
-            return self.record.mark or "passed"
-        return f"undone: {canary.why}" if canary.undone else "running"
-
-
-def first_wave(probe: Any = PROBE) -> tuple[Cluster, Pod, list[Pod]]:
-    cluster = Cluster()
-    pods = [cluster.create(f"web-{number}", restart=False, probe=probe).start() for number in range(4)]
-    cluster.run(5)
-    cluster.put(b"two", canary=True)
-    cluster.until(lambda: any(2 in pod.versions for pod in pods), 10)
-    (first,) = (pod for pod in pods if 2 in pod.versions)
-    return cluster, first, [pod for pod in pods if pod is not first]
-
-
-def restarting(cluster: Cluster) -> str:
-    canary = views.canary(cluster.record)
-    return canary.restarting if canary else ""
-
-
-def admitted(replicas: int = 2, kind: str = "ReplicaSet") -> tuple[Cluster, list[Pod]]:
-    cluster = Cluster()
-    old = [cluster.create(f"web-{number}", kind=kind).start() for number in range(replicas)]
-    cluster.put(b"two", canary=True)
-    cluster.until(lambda: restarting(cluster) == "shop/web", 15)
-    return cluster, old

@@ -26,7 +26,7 @@ def last_crash(code: int = 137, reason: str = "Error", probe: str = "startupProb
             "status": {"phase": "Running", "conditions": conditions, "containerStatuses": [state]},
         }
     )
-    status = health.of(pod, health.probe_times(pod))
+    status = health.of(pod)
     assert status is not None
     return status.last_crash
 

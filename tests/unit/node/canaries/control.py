@@ -1,0 +1,84 @@
+"""A model of safe-control's restarts (control/controller/restarting). What it reads from a plan is the real code."""
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+from raftsafe.control.controller.restarting.orders import orders_in
+from raftsafe.control.controller.restarting.recovery import Claim, claim_of
+from raftsafe.model.api.answers import Canary
+from raftsafe.model.kube.workloads import not_replaced
+from raftsafe.node.api import canary_views
+from raftsafe.node.store.records import SUPERSEDED, UNDONE
+
+from .apps import App
+from .pods import Pod
+
+if TYPE_CHECKING:
+    from .cluster import Cluster
+
+
+def reconcile(cluster: Cluster) -> None:
+    running = {record.name: canary_views.canary(record) for record in cluster.store.canaries() if record.trying}
+    orders = {(order.namespace, order.workload, order.generation) for order in orders_in(running)}
+    for app in cluster.apps:
+        if (app.namespace, (app.kind, app.name), app.generation) in orders:
+            app.restart(cluster.now)
+        elif app.is_restartable and app.template.restarts:
+            _replace_outdated(app, list(running.values()))
+
+
+def _replace_outdated(app: App, running: list[Canary]) -> None:
+    outdated = [pod for pod in app.pods if pod.is_connected and pod.stream.started]
+    rejected = [pod for pod in outdated if _is_rejected(pod)]
+    if app.missing:
+        _delete_unready(rejected)
+    elif rejected:
+        _recover(app, outdated, rejected, running)
+    elif _staying(app, outdated) and all(map(_has_settled_files, outdated)):
+        app.restart(app.cluster.now)
+
+
+def _is_rejected(pod: Pod) -> bool:
+    versions = (pod.cluster.secret(name).find(version) for name, version in pod.stream.started.items())
+    return any(version is not None and version.mark in (UNDONE, SUPERSEDED) for version in versions)
+
+
+def _has_settled_files(pod: Pod) -> bool:
+    return not any(pod.cluster.secret(name).trying for name in pod.stream.started)
+
+
+def _replaceable(app: App, pods: list[Pod]) -> list[Pod]:
+    kept, _ = not_replaced(app.name, app.spec, [{"name": pod.name} for pod in pods])
+    return [pod for pod in pods if {"name": pod.name} not in kept]
+
+
+def _staying(app: App, pods: list[Pod]) -> list[Pod]:
+    return [pod for pod in _replaceable(app, pods) if pod.template == app.template]
+
+
+def _delete_unready(pods: list[Pod]) -> None:
+    for pod in pods:
+        if not pod.is_ready:
+            pod.delete()
+
+
+def _recover(app: App, outdated: list[Pod], rejected: list[Pod], running: list[Canary]) -> None:
+    claims = (claim_of(canary, app.full_name, app.generation, app.cluster.wall_ms) for canary in running)
+    claim = max(claims, default=Claim.NONE)
+    if claim is Claim.IMMINENT:
+        return
+    if not (staying := _staying(app, rejected)):
+        if app.status["observedGeneration"] == app.generation:
+            replaceable = [] if app.kind == "StatefulSet" else _replaceable(app, rejected)
+            _delete_unready([pod for pod in rejected if pod not in replaceable])
+        return
+    spoiled = {pod.template.restarted_at for pod in outdated}
+    moments = Counter(pod.template.restarted_at for pod in app.pods if pod.is_connected)
+    earlier = [moment for moment, _ in moments.most_common() if moment not in spoiled]
+    are_others_due = len(_staying(app, outdated)) > len(staying) and claim is Claim.NONE
+    if earlier and claim is Claim.NONE:
+        app.restart(earlier[0])
+    elif (any(pod.is_ready for pod in staying) or are_others_due) and claim is not Claim.QUEUED:
+        app.restart(app.cluster.now)
+    else:
+        _delete_unready(staying)
