@@ -136,6 +136,8 @@ class Node:
             raise ApiUnavailable("it cannot be reached")
         if self.trouble == "hangs":
             await asyncio.Event().wait()
+        if self.trouble == "slow":
+            await asyncio.sleep(0.05)
         replica_set = name.rpartition("-")[0]
         metadata = {
             "namespace": "shop",
@@ -207,6 +209,16 @@ async def test_pod_that_cannot_be_read_waits_briefly_if_its_service_account_is_i
     assert not await node.serves()
     node.now_ms += UNCERTAIN_WAIT_MS
     assert await node.serves()
+
+
+async def test_pod_keeps_waiting_if_the_api_server_answers_only_after_its_hello(canary):
+    node = Node(canary, "slow")
+    canary.plan(restarted("web-new-1"))
+    assert not await node.serves()
+    await asyncio.sleep(0.1)
+    node.now_ms += UNCERTAIN_WAIT_MS
+    assert not await node.serves()
+    assert node.requests == 1
 
 
 async def test_waiting_sidecar_gets_no_value_and_is_no_refusal_in_the_audit_log(canary, start_site, audit_lines):
