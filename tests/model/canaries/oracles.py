@@ -67,7 +67,10 @@ class Oracles:
         """The images that have had a reason to start with an old key."""
         self.was_idle = set()
         """The secrets and workloads whose new pods had no reason to wait in the step before."""
-        self.rolled_out_at = None
+        self.cured_at = None
+        """Since when every request succeeds, after the old key was revoked."""
+        self.have_been_down = {app for app in site.apps if site.is_old_key_revoked and app is web}
+        """The workloads whose old pods have served nobody. More of those would not help."""
         self.was_web_unknown = False
         """It had no pod at all when a canary began, so that nothing showed that it uses the secret."""
 
@@ -86,8 +89,8 @@ class Oracles:
         self._check_waits()
         for app in self.site.apps:
             self._check_availability(app)
-        if self.rolled_out_at is None and self.web.runs_with(RIGHT):
-            self.rolled_out_at = self.site.now
+        if self.cured_at is None and self.web.ready and not any(pod.has_bad_key for pod in self.web.ready):
+            self.cured_at = self.site.now
 
     def while_blocked(self, name):
         assert self.site.gaps(name), f"{name} is blocked without a named obstacle"
@@ -214,6 +217,10 @@ class Oracles:
         if not (is_disturbed or is_harmed or self._lacks_web):
             assert len(app.ready) >= least, f"{app.name} has fewer Ready pods than its strategy allows: {app.pods}"
 
+        if app.pods and all(site.now < pod.sick_until or pod.unwell for pod in app.pods):
+            self.have_been_down.add(app)
+        if app in self.have_been_down:
+            return
         waiting = [pod for pod in app.pods if pod.is_waiting]
         is_short = bool(waiting) and len(app.pods) - len(waiting) < least and not story.has(*OUTAGES, "no controllers")
         since = self.short_since[app] = min(self.short_since.get(app, math.inf), site.now) if is_short else math.inf
@@ -245,7 +252,7 @@ class Oracles:
         if story.release_at is not None and not has_timely_release:
             return
         if site.is_old_key_revoked:
-            seconds = (self.rolled_out_at or site.now) - write.at
+            seconds = (self.cured_at or site.now) - write.at
             assert seconds <= story.restart_seconds + 30, f"the outage has lasted {seconds} s"
         if any(app.template.check in ("down", "refused") for app in site.apps):
             return

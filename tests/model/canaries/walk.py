@@ -74,6 +74,8 @@ class Walk:
             App(site, "jobs", pick([1, 2]), check=check, **SHAPES[pick(["rolling"] * 4 + list(SHAPES))], **both)
         if check := pick(["", "", "", "ok", "down"]):
             App(site, "guest/reports", pick([1, 2]), check=check, **both)
+        if self.random.random() < 0.15:
+            App(site, "api", pick([1, 2]), check="ok", **both)
         if replicas := pick([0, 0, 1, 3]):
             App(site, "cache", replicas, notify="http", **both)
         self._roll_out()

@@ -64,7 +64,7 @@ def _first_pod(participant: Participant) -> answers.FirstPod:
         obstacle=str(participant.obstacle or ""),
         blocking_pod=participant.blocking_pod,
         is_required=participant.is_required,
-        is_failing=participant.is_failing,
+        is_failing=participant.is_failing or bool(participant.failing_since_ms),
         restart_generation=participant.restart_generation,
     )
 

@@ -66,7 +66,7 @@ def log_decision(record: Record, decision: Plan | Verdict) -> None:
 
 def _state(each: Participant) -> str:
     details = (each.step, each.pod, each.obstacle, "restart" if each.restart_generation else "")
-    failing = " (its pods with the previous version are failing)" if each.is_failing else ""
+    failing = " (its pods with the previous version are failing)" if each.failing_since_ms else ""
     return f"{each.workload}: {' '.join(filter(None, details))}{failing}"
 
 

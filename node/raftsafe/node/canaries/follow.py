@@ -43,13 +43,15 @@ def with_old_pods_observed(participant: Participant, workload: Workload, look: L
     participant = replace(participant, witness="" if witness is None else witness.name)
     if not old:
         return participant
-    is_failing = (witness is not None and witness.is_unwell) or not any(pod.serves(look.wall_ms) for pod in old)
-    since_ms = (participant.failing_since_ms or look.wall_ms) if is_failing else 0
-    return replace(participant, is_failing=is_failing, failing_since_ms=since_ms)
+    serves_nobody = (witness is not None and witness.is_unwell) or not any(pod.serves(look.wall_ms) for pod in old)
+    since_ms = (participant.failing_since_ms or look.wall_ms) if serves_nobody else 0
+    # A check that passes with the settled version can still tell a wrong one, even in a workload that is unready.
+    can_tell = participant.is_required and witness is not None and not witness.is_unwell
+    return replace(participant, is_failing=serves_nobody and not can_tell, failing_since_ms=since_ms)
 
 
 def has_outage(participant: Participant, look: Look) -> bool:
-    return participant.is_failing and look.wall_ms >= participant.failing_since_ms + 1000 * OUTAGE_SECONDS
+    return 0 < participant.failing_since_ms <= look.wall_ms - 1000 * OUTAGE_SECONDS
 
 
 def with_ailing_pods(participant: Participant, workload: Workload, look: Look) -> Participant:
@@ -185,7 +187,7 @@ def _awaits_witness(participant: Participant, workload: Workload, look: Look) ->
         return False
     if not rolling_update.first_step(workload.kind, workload.document).stops_all:
         return False
-    if participant.is_failing:  # two checks must do, because an outage lasts longer by this time
+    if participant.failing_since_ms:  # two checks must do, because an outage lasts longer by this time
         return look.wall_ms < participant.failing_since_ms + 1000 * OUTAGE_SECONDS / 2
     return not has_waited(participant, WITNESS_SECONDS, look)
 
@@ -250,7 +252,7 @@ def with_surplus_spared(participant: Participant, workload: Workload) -> Partici
     """
     if workload.kind == "Deployment" or workload.document is None:
         return participant
-    if participant.step is Step.WANTED or participant.is_failing:
+    if participant.step is Step.WANTED or participant.failing_since_ms:
         return participant
     unready = (pod for pod in _fresh(participant, workload.pods) if not pod.status.ready)
     unavailable = [pod for pod in unready if pod.awaits_files or pod.name == participant.pod]

@@ -64,13 +64,13 @@ class Participant(Struct, frozen=True, kw_only=True, array_like=True, gc=False):
     startup_seconds: Count = 0
     """How long its slowest pod had taken to become Ready, or 0 if that is unknown."""
     is_failing: bool = False
-    """Its pods with the settled version serve nobody, or did not when it last had any."""
+    """It fails with the settled version too, or did when it last had such pods. So its failure proves nothing."""
     witness: PodName = ""
     """The pod with the settled version that repeats its check."""
     ailing: _Ids = ()
     """Its pods that reload, and were unhealthy when one was lent or, later, when the version was released."""
     failing_since_ms: Millis = 0
-    """Since when `is_failing` has held without a break, or 0."""
+    """Since when its pods with the settled version have served nobody, without a break; or 0."""
 
     @property
     def restarts(self) -> bool:

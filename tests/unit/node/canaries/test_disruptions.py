@@ -171,7 +171,20 @@ def test_a_workload_that_fails_with_any_value_is_a_gap_if_another_proves_it(brok
     assert (cluster.finish(), cluster.gaps()) == ("passed", {"broken": Gap.UNHEALTHY})
 
 
-def test_such_a_workload_undoes_nothing_while_the_value_waits_for_another():
+@pytest.mark.parametrize("shape", ["rolling", "recreate", "daemon"])
+def test_the_check_of_an_unready_workload_is_not_overruled_by_one_that_does_not_use_the_key(shape):
+    cluster = Cluster()
+    web, jobs = cluster.add(check="key", **SHAPES[shape]), cluster.add("jobs", 2)
+    cluster.add("api", check="ok", watch=0)
+    for pod in web.pods:
+        pod.sick_until = math.inf
+    cluster.run(10)
+    cluster.put(WRONG)
+    assert cluster.finish() == "undone"
+    assert not jobs.reached(WRONG)
+
+
+def test_a_workload_that_fails_with_any_value_undoes_nothing_while_another_is_waited_for():
     cluster = Cluster()
     web = cluster.add(check="key")
     cluster.add("broken", 1, check="refused")
