@@ -34,6 +34,7 @@ WEB = Participant(
     is_failing=True,
     witness="demo/web-old-0",
     ailing=("uid-of-an-ailing-pod",),
+    failing_since_ms=1_700_000_002_000,
 )
 QUEUE = Participant(
     workload="demo/StatefulSet/queue",
