@@ -5,7 +5,7 @@ notified of it, if a good value does not reach all pods, or if a file is missing
 
 Meanwhile, a Deployment that reads another secret only at startup gets a canary with each bad value, and with the last
 good one unless there is only one round. safe-control loses its memory at each fault. Exit code 1 also if more than one
-of those pods starts with a bad value, or if more than one is unavailable at a time.
+of those pods starts with a bad value, if a good one takes more than one rollout, or if any other pod is unavailable.
 
 That Deployment is simulated, around real sidecars and the restart logic of safe-control.
 """
@@ -48,6 +48,7 @@ class Rotations:
         self._pods = [pod.name for pod in reader.pods]
         self._client = cluster.client(writer.WRITE_TIMEOUT_SECONDS)
         self._good = self._good_key = 1
+        self._has_had_bad_key = False
 
     def rotate(self, number: int, fault: str, with_key: bool) -> Iterator[str]:
         """Yields what was wrong. `with_key`: the Deployment's secret gets this write too."""
@@ -57,7 +58,7 @@ class Rotations:
         if with_key:
             self._client.change("PUT", KEY_PATH, body=structs.replace(writer.body(KEY, number), canary=True))
         self._client.change("PUT", PATH, body=structs.replace(writer.body(DB, number), canary=True))
-        wave = 1 if bad else self._rng.randint(1, 3)
+        wave = 1 if bad else self._rng.randint(1, 2)
         poll(lambda: self._over() or (self._reader.had(number) and self._canary().get("wave", 0) >= wave))
         time.sleep(self._rng.uniform(0.0, 4.0))
         self._kill(fault)
@@ -86,13 +87,14 @@ class Rotations:
         end, untried = self._canary(KEY_PATH), self._client.read(KEY_PATH, patient=True).data["untried"]
         if untried or end.get("state") != ("undone" if bad else None):
             yield f"write {number} of {KEY.name} ended as {end or ('untried' if untried else 'good')}"
+        self._has_had_bad_key |= bad
         self._good_key = self._good_key if end else number
         if not poll(lambda: deployment.all_have(self._good_key)):
             yield f"write {number}: not all of the Deployment's pods are Ready with write {self._good_key}"
         count = len(deployment.had(number))
-        if count != 1 if bad else count > REPLICAS + 1:
+        if count != 1 if bad else count != REPLICAS:
             yield f"{'bad' if bad else 'good'} write {number}: {count} pods started with it"
-        if deployment.fewest_ready < REPLICAS - 1:
+        if deployment.fewest_ready < REPLICAS - self._has_had_bad_key:
             yield f"write {number}: only {deployment.fewest_ready} of the Deployment's pods were Ready"
 
     def _canary(self, path: str = PATH) -> Any:

@@ -3,18 +3,15 @@
 import collections
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import Final
+from typing import Any, Final
 
 from raftsafe.dev.chaos import payload, reader
 from raftsafe.dev.chaos.history import Secret
 from raftsafe.dev.chaos.pod_files import PodFiles
-from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.dev.harness import DevCluster, Options, Workload
 
 NAMESPACE: Final = "demo"
 DB: Final = Secret(f"{NAMESPACE}/db", ("user", "password"), (f"{NAMESPACE}/*",))
-RESTARTED_PREFIX: Final = "web-"
-"""The start of the names of the pods that read their secret only at startup (deployment.py)."""
-RESTARTED_SETTINGS: Final = {"SAFE_NOTIFY": "restart", "SAFE_SECRETS": "shop/key"}
 
 
 class Application(BaseHTTPRequestHandler):
@@ -60,14 +57,15 @@ class Cluster(DevCluster):
         super().__init__(Options(workloads=0, port=0, private=True, restart=False))
         self.applications = Applications(self, bad)
 
-    def _marked(self, env: dict[str, str]) -> dict[str, str]:
-        if env.get("SAFE_POD", "").startswith(RESTARTED_PREFIX):
-            env = env | RESTARTED_SETTINGS
-        elif "SAFE_POD" in env:  # each request is a process, and a hundred of them share the processors
-            url = f"http://127.0.0.1:{self.applications.server_port}/{env['SAFE_POD']}"
-            env = env | {"SAFE_NOTIFY": f"http POST {url} spread=5 timeout=30"}
-            env = env | {"SAFE_VERIFY": f"http GET {url} within=10 timeout=30"}
-        return super()._marked(env)
+    def add_workload(self, name: str, **options: Any) -> Workload:
+        """Unless it has `settings`, the pod reloads. All such pods share a service account, and so are one workload."""
+        url = f"http://127.0.0.1:{self.applications.server_port}/{name}"
+        # Each request is a process, and a hundred of them share the processors.
+        settings = {
+            "SAFE_NOTIFY": f"http POST {url} spread=5 timeout=30",
+            "SAFE_VERIFY": f"http GET {url} within=10 timeout=30 watch=5",
+        }
+        return super().add_workload(name, **{"serviceaccount": "app", "settings": settings} | options)
 
 
 class UndoneFiles(PodFiles):

@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Final
 
 from raftsafe.client.connection import Connection
+from raftsafe.client.errors import ClientError
 from raftsafe.client.http import Client
 from raftsafe.control.controller.restarting.restarts import Restarts
 from raftsafe.control.controller.store import Store
 from raftsafe.control.injector.patch import INJECTED
-from raftsafe.dev import reviews
 from raftsafe.dev.chaos import payload
 from raftsafe.dev.chaos.history import Secret
 from raftsafe.install import manifests
@@ -29,7 +29,7 @@ from ....fakes import cluster as objects
 from ....fakes.apiserver import ApiServer
 from ....fakes.cluster import Document, Key
 from ....fakes.sidecars import has_secrets
-from .applications import RESTARTED_PREFIX, RESTARTED_SETTINGS, Cluster
+from .applications import Cluster
 
 NAMESPACE: Final = "shop"
 NAME: Final = "web"
@@ -40,12 +40,7 @@ FAILS_AFTER_SECONDS: Final = 10.0
 CONTROL: Final = "raftsafe/safe-control"
 RESTART_ROLE: Final = "raftsafe-restart"
 _DEPLOYMENT: Final = ("apps", "deployments", NAMESPACE, NAME)
-_HASH: Final = "abc"
-
-
-class _WithoutBudgets(ApiServer):
-    def _evict(self, key: Key, *_: object) -> None:
-        self.cluster.delete(key)
+_SETTINGS: Final = {"SAFE_NOTIFY": "restart", "SAFE_SECRETS": KEY.name}
 
 
 class _LocalStore(Store):
@@ -66,10 +61,12 @@ class Deployment:
         self._cluster, self._nodes_api = cluster, cluster.issuer.api
         self._objects = objects.Cluster()
         self._objects.admission = self._with_issuers_uid
-        self._control_api = _WithoutBudgets(folder, self._objects)
+        self._control_api = ApiServer(folder, self._objects)
         self._control_account = self._control_api.account(CONTROL)
         self._control: Restarts | None = None
         self._numbers = itertools.count()
+        self._templates: list[Document] = []
+        """The annotations of each pod template so far."""
         self._pods: set[str] = set()
         self._started_at: dict[str, float] = {}
         self.started_with: dict[str, int] = {}
@@ -104,7 +101,8 @@ class Deployment:
 
         def reconcile_restarts() -> None:
             self._control = control = self._control or Restarts(api, store, {NAMESPACE})
-            with contextlib.suppress(UnavailableError):
+            with contextlib.suppress(UnavailableError, ClientError):
+                control.follow_plans(store.canaries())
                 control.reconcile()
 
         api = Api(in_cluster(*self._control_account))
@@ -128,8 +126,6 @@ class Deployment:
         template = {"metadata": {"annotations": {"raftsafe.io/notify": "restart"}}}
         spec = {"replicas": REPLICAS, "template": template}
         self._objects.put("apps", "deployments", {"metadata": {"namespace": NAMESPACE, "name": NAME}, "spec": spec})
-        replica_set = {"namespace": NAMESPACE, "name": f"{NAME}-{_HASH}", **_owned_by("Deployment", NAME)}
-        self._objects.put("apps", "replicasets", {"metadata": replica_set})
 
     def _with_issuers_uid(self, plural: str, document: Document) -> Document:
         if plural == "pods":
@@ -146,7 +142,7 @@ class Deployment:
             self._cluster.end_workload(name)
             self._nodes_api.delete_pod(self._cluster.issuer.pod_uid(NAMESPACE, NAME, name))
         for pod in self._list():
-            with contextlib.suppress(objects.Refusal):  # it was just evicted
+            with contextlib.suppress(objects.Refusal):  # it was just deleted
                 self._run_application(pod)
         self._update()
         pods = self._list()
@@ -169,15 +165,23 @@ class Deployment:
         status["observedGeneration"] = deployment["metadata"]["generation"]
         self._objects.patch(_DEPLOYMENT, {"status": status}, "status")
 
+    def _revision(self, annotations: Document) -> str:
+        """Return the hash of a pod template, and create its ReplicaSet if it is new."""
+        if annotations not in self._templates:
+            name = f"{NAME}-r{len(self._templates)}"
+            metadata = {"namespace": NAMESPACE, "name": name, **_owned_by("Deployment", NAME)}
+            self._objects.put("apps", "replicasets", {"metadata": metadata})
+            self._templates.append(annotations)
+        return f"r{self._templates.index(annotations)}"
+
     def _create(self, annotations: Document) -> None:
-        name = f"{RESTARTED_PREFIX}{next(self._numbers)}"
-        self._cluster.add_workload(name, namespace=NAMESPACE, serviceaccount=NAME)
+        revision = self._revision(annotations)
+        name = f"{NAME}-{revision}-{next(self._numbers)}"
+        self._cluster.add_workload(name, namespace=NAMESPACE, serviceaccount=NAME, settings=_SETTINGS)
         self._pods.add(name)
-        (sidecar,) = self._nodes_api.pods.pop(name)["spec"]["initContainers"]
-        settings = {variable["name"]: variable["value"] for variable in sidecar["env"]} | RESTARTED_SETTINGS
-        pod = reviews.pod(NAMESPACE, NAME, name, "dev", settings)
-        pod["metadata"] |= {"labels": {INJECTED: "true", "pod-template-hash": _HASH}, "annotations": annotations}
-        pod["metadata"] |= _owned_by("ReplicaSet", f"{NAME}-{_HASH}")
+        pod = self._nodes_api.pods.pop(name)
+        pod["metadata"] |= {"labels": {INJECTED: "true", "pod-template-hash": revision}, "annotations": annotations}
+        pod["metadata"] |= _owned_by("ReplicaSet", f"{NAME}-{revision}")
         pod["spec"]["containers"] = [{"name": "app", "readinessProbe": {"httpGet": {}, "periodSeconds": 1}}]
         self._objects.put("", "pods", pod)
         self._objects.patch(_key(pod), {"status": {"phase": "Pending"}}, "status")
