@@ -13,7 +13,7 @@ from .walk import Walk
 
 def main() -> int:
     parser = argparse.ArgumentParser("python -m tests.model.canaries", description=__doc__)
-    parser.add_argument("--seeds", type=int, default=600, help="default: %(default)s")
+    parser.add_argument("--seeds", type=int, default=1200, help="default: %(default)s")
     parser.add_argument("--first", type=int, default=0, help="with one seed, each step is printed")
     options = parser.parse_args()
     logging.disable(logging.CRITICAL)

@@ -111,7 +111,9 @@ class Oracles:
 
     @property
     def _lacks_web(self):
-        return self.was_web_unknown or self.story.has("scale to zero", app=self.web)
+        """Whether its check cannot judge: it has no pod, or it fails with the old key while another one passes."""
+        is_overruled = self.site.is_old_key_revoked and any(app.name == "api" for app in self.site.apps)
+        return is_overruled or self.was_web_unknown or self.story.has("scale to zero", app=self.web)
 
     @property
     def _has_users_verdict(self):
@@ -131,7 +133,8 @@ class Oracles:
         if any(pod.verified.get(name) == write.version for pod in self.web.created):
             return
         for pod in self.site.pods:
-            is_held = pod.app.namespace == "shop" and pod.template.holds and not pod.is_ready
+            is_held = pod.app.namespace == "shop" and pod.template.holds
+            is_held &= not pod.is_ready or pod.verified.get(name) == write.version
             assert is_held or not pod.has(write.value, name), f"{pod} got {name} before the held pod had passed"
 
     def _check_spread(self, name, write):
@@ -195,7 +198,9 @@ class Oracles:
             return
         app = pod.app
         # These controllers replace a lost pod from the newest template, and it must not stay away.
-        replaces_lost_pod = app.kind != "Deployment" and self.story.has(*LOSSES, app=app)
+        replaces_lost_pod = app.kind != "Deployment" and (
+            self.story.has(*LOSSES, app=app) or app in self.have_been_down
+        )
         if is_idle or replaces_lost_pod:
             self.old_images.add((name, app, pod.template.image))
         assert (name, app, pod.template.image) in self.old_images, f"the new image of {pod} has the old key of {name}"
@@ -257,6 +262,9 @@ class Oracles:
         if any(app.template.check in ("down", "refused") for app in site.apps):
             return
         seconds = write.ended_at - write.at - TURN_SECONDS * any(app.namespace == "guest" for app in site.apps)
+        # A plain restart starts several pods at once, and so does not pay for the start of a first one.
+        if self.web.spec.get("strategy") or (self.web.kind == "Deployment" and self.web.replicas >= 4):
+            seconds -= self.web.template.start_seconds
         assert seconds <= story.restart_seconds + 120, f"a right key has taken {seconds} s"
         for app in site.apps:
             is_released = has_timely_release and app.namespace == "shop"
