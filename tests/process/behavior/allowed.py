@@ -8,7 +8,7 @@ import dataclasses
 from collections.abc import Callable
 from typing import Final
 
-from .differences import Difference, InAdmission
+from .differences import Difference, InAdmission, InStore
 
 
 @dataclasses.dataclass(frozen=True)
@@ -29,11 +29,27 @@ def _vault_annotations_count_however_true_is_spelled(found: Difference) -> bool:
     return all(each.endswith(" has secrets in /run/secrets/raftsafe") for each in found.lost)
 
 
+def _patch_is_refused_during_a_canary(found: Difference) -> bool:
+    if not isinstance(found, InStore) or found.command.words[0] != "patch" or not found.before.is_on_trial:
+        return False
+    has_changed_nothing = found.new == dataclasses.replace(found.before, code=1)
+    return (
+        has_changed_nothing
+        and "(conflict)" in found.new.said
+        and not {"--field", "--remove"}.isdisjoint(found.command.words)
+    )
+
+
 ALLOWED: Final = (
     Allowed(
         "aebad735",
         _vault_annotations_count_however_true_is_spelled,
         'With an agent-inject such as "True", 0.11.0 added a second mount, and ignored invalid annotations of Vault.',
+    ),
+    Allowed(
+        "aebad735",
+        _patch_is_refused_during_a_canary,
+        "0.11.0 let a patch join the running canary, and lost it with the undo.",
     ),
 )
 

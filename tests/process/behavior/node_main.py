@@ -1,6 +1,6 @@
 """The `safe-node` of this commit, whose canaries end only by a command.
 
-Otherwise timing would decide which pod has the value on trial. tests/process/product covers the waves.
+Otherwise timing would decide which pod has the value on trial. tests/process/product covers the first pods and the release.
 """
 
 import asyncio

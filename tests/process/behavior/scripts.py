@@ -48,6 +48,7 @@ def scripts(seed: int, count: int) -> Iterator[Script]:
     yield first, right, right, rollback
     yield first, trial, Command(f"rollout undo {NAME}"), trial, Command(f"rollout promote {NAME}"), rollback
     yield first, trial, trial, rollback
+    yield first, trial, Command(f"patch {NAME} --field user", "joe")
     reverted_file = {"secrets": {NAME: {"value": first.stdin, "canary": True}}}
     yield first, trial, Command("apply -f -", json.dumps(reverted_file))
     without_canary = {"secrets": {NAME: {"value": first.stdin}}}

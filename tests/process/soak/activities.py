@@ -12,7 +12,7 @@ from raftsafe.dev.chaos.pod_files import PodFiles
 from raftsafe.dev.harness import Workload
 from raftsafe.model.api import requests, routes
 
-from .cluster import BAD, CHECKED_PREFIX, NAMESPACE, PATIENCE_SECONDS, Failure, SoakCluster, file_of, until
+from .cluster import BAD, NAMESPACE, PATIENCE_SECONDS, Failure, SoakCluster, file_of, until
 from .control import Control
 
 EVERYONE: Final = (f"{NAMESPACE}/*",)
@@ -116,10 +116,10 @@ class Canaries:
 
     def __init__(self, cluster: SoakCluster, number: int) -> None:
         self._client, self._good = cluster.client(PATIENCE_SECONDS), b"first"
-        name = f"{CHECKED_PREFIX}{number}"
+        name = f"checked-{number}"
         self._secret = f"{NAMESPACE}/{name}"
         self._put(self._good, canary=False)
-        self._pod = cluster.add_workload(name)
+        self._pod = cluster.add_checked_workload(name)
         self._wait_for_good_value()
 
     def __call__(self, turn: int) -> Events:

@@ -20,8 +20,6 @@ TOKEN_SECONDS: Final = 60.0
 SETTINGS: Final = {"SAFE_RETIRE_AFTER": "1", "SAFE_ERASE_EVERY": "10", "SAFE_SCRUB_EVERY": "10"}
 PATIENCE_SECONDS: Final = 120.0
 PROBE: Final = Path(__file__).with_name("probe")
-CHECKED_PREFIX: Final = "checked-"
-"""A pod whose name starts with this has a health check, which fails while its secret of the same name is bad."""
 BAD: Final = b"bad"
 
 
@@ -81,10 +79,12 @@ class SoakCluster(DevCluster):
     def start_process(self, name: str, argv: tuple[str, ...], env: dict[str, str]) -> None:
         self.supervisor.start(self._program(name, argv, env, self.folders.logs))
 
+    def add_checked_workload(self, name: str) -> Workload:
+        """Add a pod with a health check, which fails while its secret of the same name is bad."""
+        url = f"http://127.0.0.1:{self._applications.server_port}/{name}"
+        return self.add_workload(name, settings={"SAFE_VERIFY": f"http GET {url} within=5 timeout=30 watch=5"})
+
     def _program(self, name: str, argv: tuple[str, ...], env: dict[str, str], cwd: Path) -> Program:
         path = os.pathsep.join(filter(None, (str(PROBE), os.environ.get("PYTHONPATH"))))
         env = env | {"PYTHONPATH": path, "SOAK_COUNTS_FILE": str(self.counts_file(name))}
-        if (pod := env.get("SAFE_POD", "")).startswith(CHECKED_PREFIX):
-            url = f"http://127.0.0.1:{self._applications.server_port}/{pod}"
-            env["SAFE_VERIFY"] = f"http GET {url} within=5 timeout=30"
         return super()._program(name, argv, env, cwd)
