@@ -49,6 +49,9 @@ def _history(world, name, secret):
     actual = [(one["version"], one["author"]["kind"]) for one in versions]
     expected = [(one.number, one.author) for one in secret.versions]
     require(actual == expected, "state", f"{name} keeps the versions {actual}, not {expected}")
+    actual = [_verdict(one.get("verdict", {})) for one in versions]
+    expected = [one.verdict for one in secret.versions]
+    require(actual == expected, "state", f"the versions of {name} have the verdicts {actual}, not {expected}")
     for found, one in zip(versions[1:], secret.versions[1:], strict=True):
         previous = secret.find(one.number - 1)
         actual = found.get("changes")
@@ -58,6 +61,13 @@ def _history(world, name, secret):
         require(
             world.fields(name, one.number) == one.fields, "state", f"version {one.number} of {name} has other values"
         )
+
+
+def _verdict(found):
+    """A write that asks for a canary and cannot have one, such as a first value, stores no verdict of its own."""
+    if found.get("waiver") == "unknown":
+        return ""
+    return " ".join(filter(None, map(found.get, ("outcome", "cause", "waiver"))))
 
 
 def pods(world, state, before, withheld, former):

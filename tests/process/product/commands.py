@@ -9,9 +9,7 @@ from collections import Counter
 
 from . import checks, model
 from .model import KEEP, Refused
-from .world import require, until
-
-PAUSE_SECONDS = 0.8
+from .world import require
 
 
 class Commands:
@@ -46,9 +44,6 @@ class Commands:
             self._withhold(old.get(name), secret)
         self.withheld -= set(named)
         changed = [name for name in changes if old.get(name) != changes[name]]
-        for name, secret in self.state.items():
-            if secret.trial and secret.trial.wave == 2 and name in changed:  # its quarter is chosen by chance
-                self._admit(name, secret.trial.pods | self._inside(name))
         self.files = checks.pods(self.world, self.state, self.files, self.withheld, self.former)
         checks.deliveries(self.world, self.files, self.had)
         since, self.index = self.index, checks.store(self.world, self.state, changed)
@@ -62,15 +57,6 @@ class Commands:
             self.withheld.add(old.settled()[0])
         if new is not None and new.trial and (new.settled() or [None])[0] != new.current.fields:
             self.withheld.add(new.current.fields)
-
-    def _inside(self, name):
-        self.world.wait_connected()
-        self.world.wait_applied()
-        return self.world.in_canary(name)
-
-    def _admit(self, name, pods, **changes):
-        secret = self.state[name]
-        self.state[name] = dataclasses.replace(secret, canary=dataclasses.replace(secret.canary, pods=pods, **changes))
 
     def change(self, name, words, predict, stdin=None, named=False, free=False):
         """Types one command about one secret. `free`: the store's limits do not apply. Returns its text if it worked."""
@@ -177,7 +163,12 @@ class Commands:
             canary = not no_canary
             self.seen["put with --no-canary" if no_canary else "put that gets a canary"] += 1
         options = {"grants": grants, "window": window, "canary": canary, "pause": pause, **self.new(name)}
-        said = self.change(name, words, lambda one: model.put(one, fields, **options), dict(fields), named=not canary)
+
+        def written(one):
+            after = model.put(one, fields, **options)
+            return model.with_verdict(after, "untried no_canary") if "--no-canary" in words else after
+
+        said = self.change(name, words, written, dict(fields), named=not canary)
         if said and canary:
             tried = bool(self.state[name].trial)
             require(("no canary:" not in said) == tried, "result", f"it does not say who gets it: {said}")
@@ -187,7 +178,7 @@ class Commands:
         self.put(name, canary=True, **options)
 
     def pause(self, name, **options):
-        """The leader gets two turns: to admit a pod, and to leave it at that."""
+        """The leader gets two turns: to admit the first pods, and to leave it at that."""
         self.put(name, canary=True, pause=True, **options)
         for _ in range(2):
             if name in self.state and model.is_paused(self.state[name]):
@@ -201,6 +192,7 @@ class Commands:
         words += ["--canary"] * canary + ["--pause"] * pause
         canary = canary or model.requires_canary(self.state.get(name))
         options = canary, checks.now(), pause
+        self.seen["patch during a canary"] += bool(name in self.state and self.state[name].trial)
         said = self.change(name, words, lambda one: model.patch(one, every, window, *options), changes)
         self.seen["patch with a canary"] += bool(said and canary)
 
@@ -241,9 +233,13 @@ class Commands:
         there = self.state.get(name)
         words = ["rollout", "promote", name]
         if self.change(name, words, lambda one: model.promote(one, checks.now()), named=True, free=True):
-            shown = self.world.listed()[name]
-            require(shown.get("untried"), "result", f"no pod is notified, and: {shown}")
+            self._check_untried(name)
             self.seen[f"canary promoted in wave {there.trial.wave}"] += 1
+
+    def _check_untried(self, name):
+        shown = self.world.listed()[name]
+        is_untried = self.state[name].current.verdict != "passed"
+        require(shown.get("untried", False) == is_untried, "result", f"after its canary, {name} is {shown}")
 
     def rollback(self, name, back=None, with_grants=False):
         there = self.state.get(name)
@@ -337,51 +333,6 @@ class Commands:
     def _applied(self, file, *more):
         code, out, err = self.world.type("apply", "-f", "-", "--json", *more, stdin={"secrets": file})
         return self.code_of(code, err), not code and {one["name"]: one["result"] for one in json.loads(out)["secrets"]}
-
-    def wave(self, name):
-        """The canary takes one step, if its pods can become healthy."""
-        name = next((each for each in (name, *self.state) if each in self.state and self._can_advance(each)), None)
-        if name is None:
-            return
-        secret, world = self.state[name], self.world
-        granted = {pod for pod in self.files if model.reaches(secret.grants, pod)}
-        self._inside(name)
-        index = world.listed()[name]["index"]
-        world.gate.write_text(f"{name} {index}")
-        if model.is_paused(secret) and (secret.trial.pods or not granted):
-            self._stay_paused(name)
-            return
-        after = until(
-            lambda: (one := world.listed()[name])["index"] > index and one, f"the canary of {name} to advance"
-        )
-        world.gate.unlink()
-        world.typed.append(f"# the canary of {name} advances")
-        trial, everybody = secret.trial, secret.trial.wave == 3 or granted <= secret.trial.pods
-        if everybody:
-            require(after.get("untried"), "result", f"no pod is notified, and: {after}")
-            self.seen["canary " + ("passed" if granted else "passed untried")] += 1
-            self.settle({name: dataclasses.replace(secret, canary=None)}, [secret.current.fields])
-            return
-        wave, pods = trial.wave + bool(trial.pods), trial.pods | self._inside(name)
-        require(wave > 1 or len(pods) == 1, "withheld", f"the first wave has the pods {sorted(pods)}: {after}")
-        require(wave != 2 or len(pods - trial.pods) <= 2, "withheld", f"the second wave has the pods {sorted(pods)}")
-        self.seen[f"canary wave {wave}"] += 1
-        self.settle({name: dataclasses.replace(secret, canary=dataclasses.replace(trial, wave=wave, pods=pods))})
-
-    def _stay_paused(self, name):
-        """The leader may decide, for longer than it would need to admit more pods or to end the canary."""
-        time.sleep(PAUSE_SECONDS)
-        self.world.gate.unlink()
-        self.world.typed.append(f"# the canary of {name} may advance")
-        self.seen["canary stayed paused"] += 1
-        self.settle({})
-
-    def _can_advance(self, name):
-        secret = self.state[name]
-        if not secret.trial or secret.deleted or not model.is_open(secret.window, checks.now()):
-            return False
-        granted = {pod for pod in self.files if model.reaches(secret.grants, pod)}
-        return secret.trial.pods <= granted
 
 
 def _text(ms):

@@ -25,7 +25,7 @@ class Holding(Generating):
                 break
             with self._new_pod(name):
                 pass
-            while self.state[name].trial.wave < 3:
+            while self.state[name].trial.wave < 2:
                 self.wave(name)
             with self._new_pod(name) as (mount, application):
                 self._end_hold(name, ending, mount, application)

@@ -23,18 +23,20 @@ class Refused(Exception):
 class Version:
     """`fields`: sorted (name, value). `past`: "tried" if it never passed its canary, "deleted" if the secret was deleted
     while all pods had it. `saved`: its grants, window and `always_canary` when a restore replaced it.
-    `author`: the kind of its author."""
+    `author`: the kind of its author. `verdict`: the outcome of its canary, with the cause or the waiver."""
 
     number: int
     fields: tuple
     past: str = ""
     saved: tuple | None = None
     author: str = "serviceaccount"
+    verdict: str = ""
 
 
 @dataclass(frozen=True)
 class Canary:
-    """Pods outside it have version `before`, with `window`. `pause`: "paused" or "resumed", if its write had one."""
+    """Pods outside it have version `before`, with `window`. `pause`: "paused" or "resumed", if its write had one.
+    `pods`: the first pods. In `wave` 2, all pods have its version."""
 
     before: int
     window: tuple
@@ -78,9 +80,18 @@ class Secret:
         return None if self.deleted or version.past == "deleted" else (version.fields, window)
 
 
+def account_of(pod):
+    """Return the pod's namespace/serviceaccount, which is also its workload."""
+    return f"demo/{limits.CHECKED[0]}" if can_prove({pod}) else pod
+
+
+def can_prove(pods):
+    return any(f"demo/{name}" in pods for name in limits.CHECKED)
+
+
 def reaches(grants, pod):
-    namespace, account = pod.split("/")
-    return bool({pod, f"{namespace}/*", f"*/{account}", "*/*"} & grants)
+    namespace, account = account_of(pod).split("/")
+    return bool({f"{namespace}/{account}", f"{namespace}/*", f"*/{account}", "*/*"} & grants)
 
 
 def is_open(window, now):
@@ -89,7 +100,7 @@ def is_open(window, now):
 
 def delivered(secret, pod, now):
     """The fields that `pod` has, or None."""
-    inside = secret.trial and (secret.trial.wave == 3 or pod in secret.trial.pods)
+    inside = secret.trial and (secret.trial.wave == 2 or pod in secret.trial.pods)
     due = (secret.current.fields, secret.window) if inside and not secret.deleted else secret.settled()
     if secret.released == ():
         return None
@@ -97,8 +108,8 @@ def delivered(secret, pod, now):
 
 
 def is_held_at_start(secret):
-    """Whether a new pod with `hold=yes` waits for its check. The second wave admits it by chance, and is left out."""
-    return bool(secret.trial) and secret.trial.wave == 3
+    """Whether a new pod with `hold=yes` waits for its check."""
+    return bool(secret.trial) and secret.trial.wave == 2
 
 
 def withdraws(secret, pod, now):
@@ -185,13 +196,12 @@ def put(
     window=ALWAYS,
     canary=False,
     pause=False,
-    joins=False,
     first=1,
     born=0,
     now=0,
     spares=None,
 ):
-    """`first`: the version with which a new secret begins. `joins`: it is a patch of the version on trial."""
+    """`first`: the version with which a new secret begins."""
     kept = ALWAYS if secret is None else secret.trial.window if secret.trial and not canary else secret.window
     window = merged_window(kept, window)
     if grants is not None and len(grants) > limits.GRANTS:
@@ -204,17 +214,15 @@ def put(
     is_newest = (fields, window) == (secret.current.fields, secret.window) and grants in (None, secret.grants)
     if canary and secret.trial and not secret.deleted and is_newest and (secret.trial.pause or not pause):
         return secret
-    if canary and is_settled and not (secret.trial and joins) and is_open(settled[1], now) and is_open(window, now):
+    if canary and is_settled and is_open(settled[1], now) and is_open(window, now):
         canary = False
-    if canary and secret.trial and not secret.deleted and not joins:
-        starts_later = window[0] is not None and window[0] > now
-        if secret.trial.wave > (1 if pause or starts_later else 2) or (starts_later and secret.trial.pods):
-            secret = undo(secret)
+    if canary and secret.trial and not secret.deleted and secret.trial.pods:
+        secret = undo(secret, "replaced")
     if canary and secret.trial:
         trial = Canary(secret.trial.before, secret.trial.window) if secret.deleted else secret.trial
     elif canary and (secret.canary or not secret.deleted):
         trial = Canary(secret.current.number, secret.window)
-    trial = trial and replace(trial, pause="paused" if pause or (joins and trial.pause == "paused") else "")
+    trial = trial and replace(trial, pause="paused" if pause else "")
     secret = _next_version(
         secret, fields, trial and trial.before, spared and spared.number, window=window, canary=trial
     )
@@ -225,22 +233,19 @@ def patch(secret, changes, window, canary=False, now=0, pause=False):
     """`changes`: field -> value, None to remove it."""
     merged_window(ALWAYS, window)  # a request that contradicts itself is refused before the secret is looked at
     secret = existing(secret)
-    if canary and secret.trial:
-        withdraws_trial = is_open(secret.window, now) and window[0] not in (KEEP, None) and window[0] > now
-        if secret.trial.wave > (1 if pause else 2) or withdraws_trial:
-            raise Refused("conflict")
     if not changes:
         own = merged_window(secret.window, window)
         trial = secret.trial and replace(secret.trial, window=merged_window(secret.trial.window, window))
         return replace(secret, window=own, canary=trial or secret.canary)
+    if secret.trial:
+        raise Refused("conflict")
     fields = dict(secret.current.fields)
     if any(value is None and field not in fields for field, value in changes.items()):
         raise Refused("not_found")
     fields = tuple(sorted((field, value) for field, value in (fields | changes).items() if value is not None))
     if not fields:
         raise Refused("invalid")
-    joins = bool(secret.trial)
-    return put(secret, fields, window=window, canary=canary or joins, pause=pause, joins=joins, now=now)
+    return put(secret, fields, window=window, canary=canary, pause=pause, now=now)
 
 
 def apply(secret, fields, grants, window, canary, pause, **new):
@@ -260,7 +265,11 @@ def apply(secret, fields, grants, window, canary, pause, **new):
     return after, "unchanged" if after == secret else "changed"
 
 
-def undo(secret):
+def with_verdict(secret, verdict):
+    return replace(secret, versions=(*secret.versions[:-1], replace(secret.current, verdict=verdict)))
+
+
+def undo(secret, cause="user"):
     trial = existing(secret).trial
     if trial is None:
         raise Refused("conflict")
@@ -270,6 +279,7 @@ def undo(secret):
         "canary": replace(trial, undone=True, pause=""),
         "deleted": before.past == "deleted",
     }
+    secret = with_verdict(secret, f"undone {cause}")
     return written_by(_next_version(secret, before.fields, **changes), "undo")
 
 
@@ -286,7 +296,18 @@ def resume(secret):
 def promote(secret, now):
     if existing(secret).trial is None or not is_open(secret.window, now):
         raise Refused("conflict")
-    return replace(secret, canary=None)
+    return ended(secret, "promoted")
+
+
+def ended(secret, waiver):
+    """Return the secret once all pods keep its version on trial. Only one that was released with a proof has passed."""
+    has_passed = secret.trial.wave == 2 and can_prove(secret.trial.pods)
+    return replace(with_verdict(secret, "passed" if has_passed else f"untried {waiver}"), canary=None)
+
+
+def is_blocked(secret, granted):
+    """Whether a canary waits for a user, because the `granted` pods only get the file."""
+    return bool(granted) and not can_prove(granted) and not secret.trial.pause
 
 
 def previous(secret):

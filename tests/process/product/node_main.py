@@ -1,5 +1,6 @@
 """`safe-node` with small limits and short pauses. A canary or a rotation advances only when the test names its secret
-in the file given as the first argument. The node still makes the decision.
+in the file given as the first argument, and a canary only up to the wave that is named there. Wave 3 is the verdict.
+The node still makes the decision.
 """
 
 import contextlib
@@ -8,22 +9,34 @@ import sys
 from pathlib import Path
 
 from raftsafe.node.__main__ import main
-from raftsafe.node.canaries import driver, progress
+from raftsafe.node.canaries import driver, follow
 from raftsafe.node.delivery.volume_budget import VolumeBudget
 from raftsafe.node.rotations import driver as rotations
 from raftsafe.node.store import records, store
+from raftsafe.node.store.plan import Plan
 
 from . import limits
 
 gate = Path(sys.argv.pop(1))
-decide = progress.CanaryProgress.next_step
 
 
-def decide_when_allowed(self, record, *observed):
+def allowed_wave(record):
     with contextlib.suppress(FileNotFoundError):
-        if gate.read_text() == f"{record.name} {record.index}":
-            return decide(self, record, *observed)
-    return None
+        subject, _, wave = gate.read_text().partition(" wave ")
+        if subject == f"{record.name} {record.version}":
+            return int(wave or 0)
+    return 0
+
+
+async def look_when_allowed(self, record, *more):
+    if allowed_wave(record):
+        await look(self, record, *more)
+
+
+async def commit_when_allowed(self, record, decision):
+    wave = 1 + bool(decision.released_ms) if isinstance(decision, Plan) else 3
+    if wave <= allowed_wave(record):
+        await commit(self, record, decision)
 
 
 async def advance_when_allowed(self, record, *more):
@@ -38,11 +51,13 @@ def room_of(self, namespace, named, size, *more):
 
 
 make_room, VolumeBudget.__init__ = VolumeBudget.__init__, room_of
-progress.CanaryProgress.next_step = decide_when_allowed
+look, driver.CanaryDriver._advance = driver.CanaryDriver._advance, look_when_allowed
+commit, driver.CanaryDriver._commit = driver.CanaryDriver._commit, commit_when_allowed
 advance, rotations.RotationDriver._advance = rotations.RotationDriver._advance, advance_when_allowed
 rotations.PASS_INTERVAL_SECONDS = rotations.RETRY_REFUSED_SECONDS = 0.05
-progress.MIN_WAVE_SECONDS = driver.FIRST_REPORT_DELAY_SECONDS = driver.SLEEP_PER_WORK_SECOND = 0.0
-progress.NO_POD_SECONDS, driver.NODE_AWAY_SECONDS, driver.PASS_INTERVAL_SECONDS = 0.5, 0.5, 0.05
+follow.RELOAD_SECONDS = driver.FIRST_REPORT_DELAY_SECONDS = driver.SLEEP_PER_WORK_SECOND = 0.0
+follow.GRACE_SECONDS = driver.NODE_AWAY_SECONDS = 0.5
+driver.PASS_SECONDS = driver.CALM_SECONDS = 0.05
 store.Limits = functools.partial(
     records.Limits,
     secrets=limits.SECRETS,

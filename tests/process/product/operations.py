@@ -13,8 +13,8 @@ from raftsafe.model.api import queries, routes
 
 from ...fakes.statuses import statuses
 from . import checks, model
+from .canaries import Canaries
 from .checks import OWN
-from .commands import Commands
 from .model import Refused
 from .world import require, until
 
@@ -35,7 +35,7 @@ class Backup(NamedTuple):
     quotas: dict
 
 
-class Operations(Commands):
+class Operations(Canaries):
     """`spare`: an empty store with keys of its own."""
 
     def __init__(self, world, spare):

@@ -18,6 +18,7 @@ def test_the_product_does_what_the_manual_says():
     assert result.violation is None, f"\n{shrunk(result, 300)}"
     assert result.seen["canary stayed paused"] and result.seen["canary resumed"], f"choose another SEED: {result.seen}"
     assert result.seen["put that gets a canary"], f"choose another SEED: {result.seen}"
+    assert result.seen["patch during a canary"], f"choose another SEED: {result.seen}"
     assert result.seen["hold and promote"], f"choose another SEED: {result.seen}"
 
 

@@ -1,6 +1,7 @@
 """The product under test: real nodes, sidecars and `safe`, and what can be seen of them from outside."""
 
 import base64
+import contextlib
 import functools
 import json
 import os
@@ -14,6 +15,7 @@ from raftsafe.model.api import routes
 from ... import waiting
 from ...checkout import IMPORT_FROM_ROOT
 from ...fakes.forked import forking
+from ...fakes.held import Application
 from ...lab.kms.store import KmsCluster
 from . import limits
 
@@ -48,9 +50,19 @@ class World(DevCluster):
         self.sent = Counter()  # (pod, secret) -> audit lines of deliveries, never forgotten
         self._client = None
 
+    def add_workload(self, name, **options):
+        if name in limits.CHECKED:
+            verify = f"http GET http://127.0.0.1:{self._application.port}/ delay=0 timeout=60 watch=0"
+            options = {"serviceaccount": limits.CHECKED[0], "settings": {"SAFE_VERIFY": verify}}
+        return super().add_workload(name, **options)
+
     def start(self):
+        self._application = self._closing.enter_context(contextlib.closing(Application()))
+        self._application.status = 200
+        self._application.listen()
         super().start()
         if self.workloads:
+            self._wait_complete(self.add_workload(limits.CHECKED[1]))
             self.add_workload("crowded", namespace=limits.CROWDED, serviceaccount="web-4")
             self.crowded = self.workloads.pop("crowded")
 
