@@ -29,6 +29,7 @@ from msgspec.structs import replace
 
 from raftsafe.model.attributes import NEXT_SUFFIX, NONE, PREVIOUS_SUFFIX
 from raftsafe.node.store import records
+from raftsafe.node.store.canary import Wave
 from raftsafe.node.store.records import Record, Version
 from raftsafe.sidecar.wire import names, reasons
 
@@ -210,6 +211,10 @@ def gets_trial(record: Record, pod: str, uid: str, in_pod: int, *, can_change: b
     plan = canary.plan
     if in_pod > canary.before and _latest_edit(record, in_pod) == record.version:
         return canary.has_admitted or (plan is not None and plan.has_admitted)
+    # Below the level PLANS, a new canary takes over the pods of a wave, which cannot go back to the settled version.
+    has_wave = bool(canary.pods) or canary.wave > Wave.ONE_POD
+    if can_change and has_wave and in_pod > canary.before:
+        return True
     return can_change and plan is not None and plan.admits(pod, uid)
 
 
