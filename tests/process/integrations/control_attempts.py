@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 import httpx
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
+from raftsafe.control.controller.restarting.plan import KUBECTL_RESTARTED_AT
 from raftsafe.install.installation import RECOVERY_KEY, webhook_name
 from raftsafe.kube.api import utc_now
 from raftsafe.kube.ownership import APPLIED
@@ -50,9 +51,9 @@ class Control:
         body |= {"metadata": {"name": name}}
         return self.api.post(f"{group}/namespaces/{namespace}/{plural}", json=body, params=DRY)
 
-    def evict(self, name, namespace="shop", **options):
-        body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": options}
-        return self.api.post(f"/api/v1/namespaces/{namespace}/pods/{name}/eviction", json=body, params=DRY)
+    def evict(self, name):
+        body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+        return self.api.post(f"{PODS}/{name}/eviction", json=body, params=DRY)
 
     def edit_each_webhook(self, edit):
         """Tries the edit on one webhook at a time, except on those that it leaves unchanged."""
@@ -86,8 +87,10 @@ def event(name):
 @row("Set or remove the restart annotation of any Deployment, StatefulSet or DaemonSet, or edit its `managedFields`")
 def restart(control):
     yield from control.patch_workloads({"metadata": {"managedFields": [{}]}})
-    for moment in (utc_now(), None):
-        yield from control.patch_workloads(template(metadata={"annotations": {RESTARTED_AT: moment}}))
+    # The policy also serves the previous release, which restarts with the annotation of kubectl.
+    for key in (RESTARTED_AT, KUBECTL_RESTARTED_AT):
+        for moment in (utc_now(), None):
+            yield from control.patch_workloads(template(metadata={"annotations": {key: moment}}))
 
 
 @row("Change a workload's own annotations and labels, which its pods do not inherit")
@@ -131,17 +134,10 @@ def change_workload(control):
         yield control.patch(f"/apis/apps/v1/namespaces/shop/deployments/web{part}", {"spec": {"replicas": 0}})
 
 
-@row("Evict any pod, injected or not, if its disruption budget allows that or it has none")
+@row("Evict a pod")
 def evict(control):
     for name in ("injected", "plain", "unlabeled", "safe-0"):
         yield control.evict(name)
-
-
-@row("Evict a pod against its disruption budget, or with another grace period")
-def force_eviction(control):
-    yield control.evict("needed")
-    for seconds in (0, 1):
-        yield control.evict("plain", gracePeriodSeconds=seconds)
 
 
 @row("Delete an injected pod")

@@ -10,22 +10,23 @@ import itertools
 import json
 import re
 import ssl
-import time
 
 import httpx
 import pytest
 
 from raftsafe.control.controller.lease import Lease
-from raftsafe.control.controller.restarting import evictions as restart_evictions
-from raftsafe.control.controller.restarting.api import Namespace, ObstacleReporter
-from raftsafe.control.controller.restarting.plan import RESTARTED_AT
+from raftsafe.control.controller.restarting.api import Namespace
+from raftsafe.control.controller.restarting.plan import KUBECTL_RESTARTED_AT, RESTARTED_AT
+from raftsafe.control.controller.restarting.restarts import Restarts
 from raftsafe.control.controller.webhook import TAKE_OVER_SECONDS, Webhooks
 from raftsafe.control.injector.serving.certificate import Certificate
 from raftsafe.install import installation, manifests
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import Endpoint, Login
 from raftsafe.kube.ownership import APPLIED
+from raftsafe.model.api.answers import Canary, FirstPod
 
+from ...fakes.answers import made
 from . import control_attempts as attempts
 from .control_attempts import DRY, KINDS, MUTATING, PODS, ROWS, VALIDATING, Control
 from .control_plane import Store, control_plane
@@ -54,18 +55,6 @@ def create_workload(plane, kind, name, **metadata):
     plane.create(f"/apis/apps/v1/namespaces/shop/{kind}", metadata=own, spec=spec)
 
 
-def create_needed_pod(plane):
-    """A Ready pod whose disruption budget allows no eviction."""
-    pod = plane.create(PODS, metadata={"name": "needed", "labels": {"app": "needed", **INJECTED}}, spec=POD)
-    pod["status"] = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
-    assert plane.http.put(f"{PODS}/needed/status", json=pod).is_success
-    budgets = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets"
-    spec = {"minAvailable": 1, "selector": {"matchLabels": {"app": "needed"}}}
-    budget = plane.create(budgets, metadata={"name": "last-one"}, spec=spec)
-    budget["status"] |= {"observedGeneration": 1, "currentHealthy": 1, "desiredHealthy": 1, "expectedPods": 1}
-    assert plane.http.put(f"{budgets}/last-one/status", json=budget).is_success
-
-
 @pytest.fixture(scope="module")
 def plane(tmp_path_factory):
     # With this flag, a Service without endpoints fails at once, and its cluster IP is never dialed.
@@ -75,7 +64,6 @@ def plane(tmp_path_factory):
             create_workload(plane, kind, "web", annotations={"team": "shop"})
         for name, labels in {"injected": INJECTED, "plain": {"app": "web"}, "unlabeled": {}, "safe-0": {}}.items():
             plane.create(PODS, metadata={"name": name, "labels": labels}, spec=POD)
-        create_needed_pod(plane)
         for namespace in STORES:
             plane.token(namespace, "default")
             inside = f"/api/v1/namespaces/{namespace}"
@@ -120,7 +108,7 @@ def controls(plane, store):
         found = {namespace: connect(namespace) for namespace in STORES}
         # The API server takes a moment to load the policies.
         until(lambda: found["vault"].api.delete(f"{MUTATING}/raftsafe-vault", params=DRY).status_code == 403)
-        until(lambda: found["vault"].evict("injected").is_success)
+        until(lambda: found["vault"].api.delete(f"{PODS}/injected", params=DRY).is_success)
         yield found
 
 
@@ -130,12 +118,12 @@ def api_of(plane, control):
 
 
 def outcome(responses):
-    """Yes if every attempt succeeds, and No if a role, a rule or a budget denies every one. An error is neither."""
+    """Yes if every attempt succeeds, and No if a role or a rule denies every one. An error is neither."""
 
     def one(response):
         if response.is_success:
             return "Yes"
-        if response.status_code in (403, 429) and "resulted in error" not in response.text:
+        if response.status_code == 403 and "resulted in error" not in response.text:
             return "No"
         return f"{response.request.method} {response.url}: {response.text}"
 
@@ -154,25 +142,9 @@ def test_the_table_in_the_manual_is_what_the_token_can_do(controls, namespace):
 
 def test_the_policies_limit_nobody_else(plane):
     admin = Control("raftsafe", "", plane.http, plane.http)
-    to_workloads = (attempts.instruct_controller, attempts.change_workload, attempts.force_eviction)
+    to_workloads = (attempts.instruct_controller, attempts.change_workload)
     for attempt in (*to_workloads, attempts.remove_other, attempts.create_other, attempts.widen_webhooks):
         assert [response.text for response in attempt(admin) if response.status_code == 403] == []
-
-
-def test_safe_control_evicts_only_where_it_may_restart(controls):
-    assert controls["vault"].evict("safe-0", "raftsafe").status_code == 403
-
-
-def test_the_event_of_a_refused_eviction_has_the_reason(plane, controls):
-    api = api_of(plane, controls["vault"])
-    for namespace, name, reason in (
-        ("shop", "needed", "The disruption budget last-one needs 1 healthy pods"),
-        ("raftsafe", "safe-0", 'cannot create resource "pods/eviction"'),
-    ):
-        pod = plane.http.get(f"/api/v1/namespaces/{namespace}/pods/{name}").json()["metadata"]
-        obstacles = ObstacleReporter(api, time.monotonic)
-        restart_evictions.evict(Namespace(api, namespace), ("Deployment", "web"), pod, "", obstacles)
-        assert reason in plane.shell(f"kubectl -n {namespace} events --for pod/{name}")
 
 
 def test_a_role_that_names_no_part_of_the_store_allows_every_part(plane, store):
@@ -193,7 +165,7 @@ def test_nodes_before_0_7_0_still_let_safe_control_resize(controls):
 
 
 @EACH_STORE
-def test_safe_control_restarts_undoes_and_evicts(plane, controls, namespace):
+def test_safe_control_restarts_undoes_and_deletes(plane, controls, namespace):
     name = f"of-{namespace}"
     pod = plane.create(PODS, metadata={"name": name, "labels": INJECTED}, spec=POD)["metadata"]
     shop = Namespace(api_of(plane, controls[namespace]), "shop")
@@ -203,16 +175,29 @@ def test_safe_control_restarts_undoes_and_evicts(plane, controls, namespace):
             assert shop.set_restarted_at((kind, name), shop.read((kind, name)), moment)
             metadata = shop.read((kind, name))["spec"]["template"]["metadata"]
             assert metadata.get("annotations", {}).get(RESTARTED_AT) == moment
-    assert shop.evict(pod) and plane.http.get(f"{PODS}/{name}").status_code == 404
-    assert not shop.evict(pod)
+    assert shop.delete_if_unready(pod, "default") and plane.http.get(f"{PODS}/{name}").status_code == 404
+    assert not shop.delete_if_unready(pod, "default")
 
 
-@pytest.mark.parametrize(("manager", "is_rival"), [("helm", False), ("argocd-controller", True)])
-def test_a_manifest_that_sets_the_restart_annotation_can_be_applied_after_restarts(plane, controls, manager, is_rival):
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet"])
+def test_each_order_of_a_canary_restarts_its_workload_once(plane, controls, kind):
+    create_workload(plane, f"{kind.lower()}s", "ordered", annotations={"raftsafe.io/notify": "restart"})
+    api = api_of(plane, controls["raftsafe"])
+    generations = []
+    for ordered in (1, 1, 2, 1):
+        first = FirstPod(workload=f"shop/{kind}/ordered", restart_generation=ordered)
+        canary = made(Canary, state="running", first_pods=(first,))
+        Restarts(api, None, {"shop"}).follow_plans({"shop/db": canary, "shop/key": canary})
+        generations.append(Namespace(api, "shop").read((kind, "ordered"))["metadata"]["generation"])
+    assert generations == [2, 2, 3, 3]
+
+
+@pytest.mark.parametrize("manager", ["helm", "argocd-controller"])
+def test_a_manifest_with_the_annotation_of_kubectl_neither_conflicts_nor_undoes_a_restart(plane, controls, manager):
     labels = {"app": manager}
 
     def apply_on_server(moment):
-        template = {"metadata": {"labels": labels, "annotations": {RESTARTED_AT: moment}}, "spec": POD}
+        template = {"metadata": {"labels": labels, "annotations": {KUBECTL_RESTARTED_AT: moment}}, "spec": POD}
         document = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": manager}}
         document["spec"] = {"selector": {"matchLabels": labels}, "template": template}
         (plane.folder / "chart.json").write_text(json.dumps(document))
@@ -224,9 +209,8 @@ def test_a_manifest_that_sets_the_restart_annotation_can_be_applied_after_restar
     for moment in ("2030-01-01T00:00:00Z", "2030-01-02T00:00:00Z"):
         assert shop.set_restarted_at(workload, shop.read(workload), moment)
     apply_on_server("second release")
-    assert shop.read(workload)["spec"]["template"]["metadata"]["annotations"] == {RESTARTED_AT: "second release"}
-    events = plane.shell(f"kubectl -n shop events --for deployment/{manager}")
-    assert ("RestartContested" in events) == is_rival
+    annotations = shop.read(workload)["spec"]["template"]["metadata"]["annotations"]
+    assert annotations == {KUBECTL_RESTARTED_AT: "second release", RESTARTED_AT: "2030-01-02T00:00:00Z"}
 
 
 def test_safe_control_creates_its_lease_and_certificate(plane, controls):

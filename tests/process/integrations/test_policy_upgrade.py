@@ -3,20 +3,23 @@
 No controller runs, so a deleted namespace stays. Each test therefore has a store in another one.
 """
 
+import functools
 import itertools
 
 import pytest
 
-from raftsafe.control.controller.restarting.api import Namespace
+from raftsafe.control.controller.restarting.api import Namespace, new_moment
+from raftsafe.control.controller.restarting.plan import KUBECTL_RESTARTED_AT
 from raftsafe.install import manifests
 from raftsafe.install.chart.write import write
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import Endpoint, Login
 from raftsafe.kube.errors import ForbiddenError
+from raftsafe.model.kube.workloads import RESTARTED_AT
 
 from ...lab import host
 from ..upgrade import builds
-from .control_attempts import DRY, HOOKS, PODS
+from .control_attempts import DRY, HOOKS, template
 from .control_plane import control_plane
 from .helm_cluster import HELM_VERSIONS
 from .programs import need, until
@@ -32,6 +35,9 @@ def plane(tmp_path_factory):
     # With this flag, a Service without endpoints fails at once, and its cluster IP is never dialed.
     with control_plane(tmp_path_factory.mktemp("plane"), "--enable-aggregator-routing") as started:
         started.token("shop", "default")
+        labels = {"app": "web"}
+        spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": POD}}
+        started.create("/apis/apps/v1/namespaces/shop/deployments", metadata={"name": "web"}, spec=spec)
         yield started
 
 
@@ -95,19 +101,19 @@ class Installation:
 
         until(lambda: f"the store in namespace {self.namespace} needs it" in answer(), answer)
 
-    def wait_until_policies_work(self):
+    def wait_until_restarts_work(self, *annotations):
         """The API server loads policies once a second. Until then, it can have one release's policy with the other's
         binding, which denies every request that the policy matches."""
         self.wait_until_crd_is_protected()
-        until(self.evicts, ignore=ForbiddenError)
+        for annotation in annotations:
+            until(functools.partial(self.restarts, annotation), ignore=ForbiddenError)
 
-    def evicts(self):
-        """Whether this release's safe-control can evict an injected pod."""
-        metadata = {"generateName": "web-", "labels": {"raftsafe.io/injected": "true"}}
-        pod = self.plane.create(PODS, metadata=metadata, spec=POD)["metadata"]
+    def restarts(self, annotation):
+        """Whether safe-control can restart a workload with this annotation."""
         login = Login(f"Bearer {self.plane.token(self.namespace, 'safe-control')}")
         api = Api(Endpoint(self.plane.url, lambda: login, authority=self.plane.ca_file.read_text()))
-        return Namespace(api, "shop").evict(pod)
+        path = Namespace(api, "shop").path(("Deployment", "web"))
+        return api.patch(path, template(metadata={"annotations": {annotation: new_moment()}})) is not None
 
 
 @pytest.mark.parametrize(
@@ -119,7 +125,8 @@ def test_the_upgrade_can_be_undone(plane, old_safe, tool):
     before = store.specs("validatingadmissionpolicies"), store.specs("validatingadmissionpolicybindings")
 
     store.install(tool, "new")
-    store.wait_until_policies_work()
+    # The old safe-control keeps running until the new one has started.
+    store.wait_until_restarts_work(RESTARTED_AT, KUBECTL_RESTARTED_AT)
 
     if tool in host.HELM:
         store.helm(tool, "rollback safe 1")
@@ -127,15 +134,18 @@ def test_the_upgrade_can_be_undone(plane, old_safe, tool):
         store.install(tool, "old")
     after = store.specs("validatingadmissionpolicies"), store.specs("validatingadmissionpolicybindings")
     assert after == before
-    store.wait_until_policies_work()
+    store.wait_until_restarts_work(KUBECTL_RESTARTED_AT)
 
     store.install(tool, "new")
-    store.wait_until_policies_work()
+    store.wait_until_restarts_work(RESTARTED_AT)
     if tool in host.HELM:
         store.helm(tool, "uninstall safe")
         until(lambda: plane.http.delete(CRD).is_success)
     else:
         store.delete("new")
+        # `kubectl apply` deletes nothing, so the policy of 0.11.0 for evictions is left.
+        leftover = f"raftsafe-control-evictions-{store.namespace}"
+        plane.shell(f"kubectl delete validatingadmissionpolicy,validatingadmissionpolicybinding {leftover}")
     assert store.specs("validatingadmissionpolicies") == store.specs("validatingadmissionpolicybindings") == []
     until(lambda: plane.http.get(CRD).status_code == 404)
 
