@@ -56,6 +56,8 @@ def new_value_waits_for_the_plan(step: Step) -> None:
     before, after = step.before, step.after
     if after.trial is None or step.done.action is Action.ROTATE_NOW:
         return  # it replaces the generated values in every pod at once
+    if after.record.trying.pods and not after.record.trying.has_hold:
+        return  # below the level PLANS, it takes over the pods of a wave that 0.11.0 has begun
     for_all_pods = set(after.settled.fields.values() if after.settled else ())
     unverified = set(after.trial.fields.values()) - before.values - for_all_pods - after.released
     for files in filter(None, after.files.values()):

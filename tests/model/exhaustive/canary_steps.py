@@ -118,8 +118,9 @@ async def raise_level(world, intent):
     return Done(intent, None, {})
 
 
-async def admit_before_upgrade(world, intent, **fields):
-    """Store a step as release 0.11.0 did."""
+async def admit_before_upgrade(world, intent, reaches=(), **fields):
+    """Store a step as release 0.11.0 did, which also gave the version to the pods that it `reaches`."""
     step = commands.Admit(**world.origin(), name=NAME, index=world.record.index, **fields)
     await world.commit(step, AuditEvent("canary.admit", {}))
+    world.highest = world.highest | dict.fromkeys(reaches, world.record.version)
     return Done(intent, Action.ADVANCE, world.audit[-1], is_decision=True)

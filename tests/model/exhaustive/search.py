@@ -13,7 +13,7 @@ from . import canary_invariants, canary_steps, commands
 from .commands import COMMANDS, FAR_MS, OVERLAP, REFUSALS, SCHEDULE, TRIED
 from .intent import Intent
 from .invariants import CHECKS, Step, Violation
-from .world import FIRST_POD, HOUR_MS, SECOND_MS, View, World, audit_lines
+from .world import FIRST_POD, HOUR_MS, SECOND_MS, SECOND_POD, View, World, audit_lines
 
 ADVANCE, STEP = "the store advances the canary", "the store takes the next rotation step"
 CONFIRM, RESUME = "the applier confirms", "rollout resume"
@@ -33,8 +33,8 @@ SETUP = {
     "put --expires": functools.partial(commands.put, settings=OVERLAP, ends_in=HOUR_MS),
     "the store plans the canary": canary_steps.plan_canary,
     RESTART: canary_steps.restart_worker,
-    "0.11.0 admits a pod": _admit(wave=1, pod=f"shop/{FIRST_POD}"),
-    "0.11.0 admits all pods": _admit(wave=3),
+    "0.11.0 admits a pod": _admit(reaches=[FIRST_POD], wave=1, pod=f"shop/{FIRST_POD}"),
+    "0.11.0 admits all pods": _admit(reaches=[FIRST_POD, SECOND_POD], wave=3),
     "0.11.0 admits a new pod": _admit(wave=1, first_pods=(FirstPod("shop/Deployment/worker", "shop/app", 1, uid="a"),)),
 }
 """Commands that only lead to a starting state."""
