@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from raftsafe.model.attributes import NONE
 from raftsafe.model.canaries import Cause, Evidence, Gap, Step, Waiver, Way
-from raftsafe.node.store import commands, interim
+from raftsafe.node.store import commands, interim, proposing
 from raftsafe.node.store.plan import Participant, Plan
 from raftsafe.node.store.verdict import Passed, Proof, Undone, Untried
 
@@ -184,7 +184,7 @@ def use_newest_level(node: NodeRecorder, prefix: str) -> None:
         "promoted": [(commands.Advance, {"plan": RUNNING})],
         "replaced": [(commands.Advance, {"plan": RUNNING})],
         # These two are as this release stores them at the previous level.
-        "interim-running": [(commands.Admit, {"wave": 1, "last": interim.pack_plan(RUNNING)})],
+        "interim-running": [(commands.Admit, {"wave": 1, "first_pods": proposing.as_first_pods(RUNNING)})],
         "interim-passed": [(commands.Admit, {"wave": 4, "skipped": interim.as_skipped(PASSED)})],
     }
     secret = f"demo/{prefix}"

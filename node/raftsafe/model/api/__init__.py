@@ -2,5 +2,4 @@
 
 routes.py    lists the routes; requests.py, queries.py and answers.py declare what they take and return
 audit.py     declares the audit lines
-evidence.py  says what a pod proves in a canary; roles.py gives each workload its role
 """

@@ -22,6 +22,9 @@ UNDONE_BY: Final = "undone by "
 # The start of a `Standing.detail` that holds the error of the pod's latest notification.
 NOTIFY_DETAIL: Final = "notify: "
 
+NOTIFY_KINDS: Final = ("none", "signal", "http", "restart")
+"""The ways in which a sidecar reports that its application learns of a new value."""
+
 HIDDEN: Final = "(other)"
 """Replaces the namespace of a pod that the caller may not see. It is not a valid namespace name."""
 

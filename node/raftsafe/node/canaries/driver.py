@@ -25,7 +25,7 @@ from raftsafe.node.delivery.rollout import RECEIPTS_PER_TURN
 from raftsafe.node.kube.kube_api import ApiUnavailable
 from raftsafe.node.raft.node import RaftNode
 from raftsafe.node.raft.staleness import current_members
-from raftsafe.node.store import commands
+from raftsafe.node.store import commands, proposing
 from raftsafe.node.store.overlap import is_live
 from raftsafe.node.store.plan import Plan
 from raftsafe.node.store.records import Record
@@ -207,6 +207,8 @@ class CanaryDriver:
         try:
             if defect:
                 await self._commit(record, Undone(Cause.DEFECT, detail=commands.one_line(defect)))
+            elif wave := proposing.wave_admission(record, self._origin(), self._store.level):
+                await self._committer.commit(wave, None)
             elif (decision := await self._decide(record, pace, changes, away)) is not None:
                 await self._commit(record, decision)
         except Retry:
@@ -215,6 +217,9 @@ class CanaryDriver:
             why = error.message if isinstance(error, Rejected) else f"internal error: {describe_unexpected(error)}"
             self._note(record, pace, why)
             pace.due = began + CALM_SECONDS
+
+    def _origin(self) -> commands.Origin:
+        return commands.node_origin(self._clock, self._name)
 
     def _note(self, record: Record, pace: _Pace, error: str) -> None:
         if error and error != pace.error:
@@ -279,7 +284,7 @@ class CanaryDriver:
         """Commit a decision, unless the secret has changed meanwhile. Raises Retry."""
         if record is not self._store.get(record.name) or not self._raft.leading:
             return
-        origin = commands.node_origin(self._clock, self._name)
+        origin = self._origin()
         command, event = audited_command(decision, record, origin, self._store.level)
         if isinstance(command, commands.Undo) and self._build_undo is not None:
             command = replace(self._build_undo(origin, record, command.why), verdict=command.verdict)

@@ -15,7 +15,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from raftsafe.model.api.evidence import NOTIFY_KINDS
+from raftsafe.model.api.answers import NOTIFY_KINDS
 from raftsafe.model.errors import Rejected, Retry
 from raftsafe.node.delivery.connection import Connection, Limits
 from raftsafe.node.delivery.first_set import FirstSet

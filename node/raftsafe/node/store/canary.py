@@ -142,7 +142,7 @@ class Canary(Stored, frozen=True):
     @property
     def plan(self) -> Plan | None:
         """The plan, or None until the leader has made one."""
-        return self.stored_plan or interim.unpack_plan(self.last)
+        return self.stored_plan or interim.unpack_plan(tuple([first.workload for first in self.first_pods]))
 
     @property
     def would_bypass_hold(self) -> bool:

@@ -1,9 +1,8 @@
 """Keeps a canary's plan and verdict in the columns of a store that has not reached the level PLANS yet.
 
 That lasts for six hours after an upgrade, in which the store can still be rolled back. So these columns also say in the
-earlier terms which pods have the version. The plan itself is packed into `Canary.last`, a list of workloads that ends
-with the version on trial, and in which an unknown name has no effect. The proofs of a pass are entries of
-`Record.skipped`.
+earlier terms which pods have the version (proposing.py). The plan itself is packed into the workloads' names of further
+first pods, which the last release neither waits for nor shows. The proofs of a pass are entries of `Record.skipped`.
 """
 
 import base64
@@ -35,11 +34,11 @@ def pack_plan(plan: Plan) -> tuple[str, ...]:
 
 
 @functools.lru_cache(maxsize=256)  # delivery needs it for each pod
-def unpack_plan(last: tuple[str, ...]) -> Plan | None:
-    """Return the plan in `Canary.last`, or None if that has the names of workloads."""
-    if not last or not all(chunk.startswith(_PLAN) for chunk in last):
+def unpack_plan(workloads: tuple[str, ...]) -> Plan | None:
+    """Return the plan that is packed among the names of a canary's workloads, if any."""
+    text = "".join(name.removeprefix(_PLAN) for name in workloads if name.startswith(_PLAN))
+    if not text:
         return None
-    text = "".join(chunk.removeprefix(_PLAN) for chunk in last)
     return msgspec.msgpack.decode(zlib.decompress(base64.b64decode(text)), type=Plan)
 
 

@@ -1,5 +1,6 @@
 """Checks and builds commands against the node's local state before they are proposed. Nothing here is replicated."""
 
+import functools
 from typing import Final
 
 from raftsafe.model.canaries import Step, Way
@@ -7,14 +8,17 @@ from raftsafe.model.errors import LEVEL_TOO_LOW, Rejected, Retry
 from raftsafe.model.levels import LOWEST_WRITABLE, Level
 from raftsafe.node.store import commands as c
 from raftsafe.node.store import interim
-from raftsafe.node.store.canary import MAX_FIRST_PODS, FirstPod, Wave
+from raftsafe.node.store.canary import MAX_FIRST_PODS, MAX_PAUSED_PODS, MAX_PODS, FirstPod, Wave
 from raftsafe.node.store.command_bytes import decode
 from raftsafe.node.store.levels import RELEASES
 from raftsafe.node.store.plan import Participant, Plan
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
 from raftsafe.node.store.verdict import Passed, Untried
+from raftsafe.sidecar.wire import names
 
+_NO_ACCOUNT: Final = "raftsafe/plan"
+"""Fills a required column. It admits nobody, because its entries name no pod."""
 _REMOVALS: Final = (c.Revoke, c.Delete, c.Purge, c.Undo)
 _UPKEEP: Final = (
     *(c.Admit, c.Advance, c.Settle, c.Resume, c.NoteRotation, c.NoteApplier),
@@ -56,20 +60,46 @@ def advancement(record: Record, plan: Plan, origin: c.Origin, level: int) -> c.A
     if level >= Level.PLANS:
         return c.Advance(**origin, name=record.name, index=record.index, plan=plan)
     assert record.trying is not None
-    packed = interim.pack_plan(plan)
-    if len(packed) > MAX_FIRST_PODS:
+    first_pods = as_first_pods(plan)
+    if len(first_pods) > MAX_FIRST_PODS:
         message = f"its plan is too large for a store at level {level}, and waits for level {Level.PLANS:d}"
         raise Rejected(message, code="too_large", hint="`safe status` shows when the level rises, or what blocks it")
-    begun = [each for each in plan.participants if each.step is not Step.QUEUED and each.way is not Way.NONE]
     return c.Admit(
         **origin,
         name=record.name,
         index=record.index,
         wave=record.trying.wave,
-        first_pods=tuple(map(_as_first_pod, begun)) or None,
-        last=packed,
-        has_hold=any(each.way is Way.HOLD for each in begun),
+        first_pods=first_pods,
+        has_hold=any(each.way is Way.HOLD and each.step is not Step.QUEUED for each in plan.participants),
     )
+
+
+def as_first_pods(plan: Plan) -> tuple[FirstPod, ...]:
+    """Return what a store below the level PLANS keeps of a plan: the restarted workloads, and then the packed plan."""
+    restarted = [_as_first_pod(each) for each in plan.participants if each.restarts and each.step is not Step.QUEUED]
+    packed = [FirstPod(chunk, _NO_ACCOUNT, 0, outcome="waived") for chunk in interim.pack_plan(plan)]
+    return (*restarted[: max(0, MAX_FIRST_PODS - len(packed))], *packed)
+
+
+def wave_admission(record: Record, origin: c.Origin, level: int) -> c.Admit | None:
+    """Build the command that gives the last release the wave of a plan's running pods, if the columns lack it.
+
+    After a rollback, that release would otherwise choose further pods, and overlook the failure of these.
+    """
+    canary = record.trying
+    plan = None if canary is None else canary.plan
+    if canary is None or plan is None or level >= Level.PLANS:
+        return None
+    admit = functools.partial(c.Admit, **origin, name=record.name, index=record.index)
+    if plan.released_ms:
+        return admit(wave=Wave.ALL_PODS) if canary.wave < Wave.ALL_PODS else None
+    lent = tuple(each.pod for each in plan.participants if each.way is Way.RELOAD and names.is_secret(each.pod))
+    missing = [pod for pod in lent[:MAX_PAUSED_PODS] if pod not in dict(canary.pods)]
+    if not missing or canary.wave > Wave.ONE_POD:
+        return None
+    if canary.is_paused:
+        return admit(wave=Wave.ONE_POD, pods=lent[:MAX_PAUSED_PODS])
+    return admit(wave=Wave.ONE_POD, pod=missing[0]) if len(canary.pods) < MAX_PODS else None
 
 
 def _as_first_pod(participant: Participant) -> FirstPod:

@@ -20,9 +20,8 @@ from raftsafe.client import canaries, merge
 from raftsafe.client.merge import Rollout, full_name
 from raftsafe.client.rollouts import evidence
 from raftsafe.client.rollouts.kept_values import KeptValues
-from raftsafe.model.api.answers import Sidecar, Standing
+from raftsafe.model.api.answers import NOTIFY_KINDS, Sidecar, Standing
 from raftsafe.model.api.answers_consumers import Consumer, Consumers
-from raftsafe.model.api.evidence import NOTIFY_KINDS
 from raftsafe.model.canaries import Evidence, Gap
 from raftsafe.model.kube.cut_off import CAUSES
 from raftsafe.terminal import output

@@ -12,7 +12,7 @@ from raftsafe.model.errors import Fatal, Rejected, Retry
 from raftsafe.model.kube.workload import MAX_WORKLOAD_CHARACTERS
 from raftsafe.model.levels import Level
 from raftsafe.node.store import commands as c
-from raftsafe.node.store import snapshot, verdict_lookup
+from raftsafe.node.store import proposing, snapshot, verdict_lookup
 from raftsafe.node.store.command_bytes import decode, encode
 from raftsafe.node.store.levels import NEWEST, RELEASES
 from raftsafe.node.store.plan import MAX_ID_CHARACTERS, MAX_LISTED, MAX_PARTICIPANTS, Participant, Plan
@@ -106,6 +106,26 @@ def test_canary_goes_on_when_the_level_rises(tried):
     assert reloaded(tried).trying.plan == blocked
     commit(tried, tried.settlement())
     assert verdict_lookup.latest(reloaded(tried)) == (2, passed("a/web-0"))
+
+
+@pytest.mark.level(INTERIM)
+def test_older_columns_name_the_pods_that_reload_for_a_rollback(tried):
+    def catch_up():
+        origin = {"rid": bytes([record(tried).index]) * 16, "t": 1, "actor": "node safe-0"}
+        command = proposing.wave_admission(record(tried), origin, INTERIM)
+        if command is not None:
+            commit(tried, command)
+        return command is not None
+
+    plan = plan_of(first_pod("a/web-0", way=Way.RELOAD))
+    commit(tried, tried.advancement(plan))
+    assert [catch_up(), catch_up()] == [True, False]
+    canary = record(tried).trying
+    assert (canary.named_pods, canary.wave, canary.last) == (["a/web-0"], 1, ())
+    assert all(first.outcome == "waived" for first in canary.first_pods), "the last release would wait for another"
+    commit(tried, tried.advancement(released(plan)))
+    assert [catch_up(), catch_up()] == [True, False]
+    assert record(tried).trying.wave == 3 and reloaded(tried).trying.plan == released(plan)
 
 
 @pytest.mark.level(INTERIM)
