@@ -59,15 +59,29 @@ def running_site(folder):
                 yield site
 
 
+def register_pod(plane, name, account, env):
+    """Create a Ready pod, because a canary takes its first pods from the API server. Return the pod's token."""
+    inside = "/api/v1/namespaces/pods"
+    plane.token("pods", account)
+    variables = [{"name": key, "value": value} for key, value in env.items()]
+    containers = [{"name": "sidecar", "image": "sidecar", "env": variables}]
+    spec = {"serviceAccountName": account, "nodeName": "local", "containers": containers}
+    pod = plane.create(f"{inside}/pods", metadata={"name": name}, spec=spec)
+    pod["status"] = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+    assert plane.http.put(f"{inside}/pods/{name}/status", json=pod).is_success
+    bound = {"audiences": [installation.DELIVERY_AUDIENCE], "boundObjectRef": {"kind": "Pod", "name": name}}
+    return plane.create(f"{inside}/serviceaccounts/{account}/token", spec=bound)["status"]["token"]
+
+
 class Pod:
     """A sidecar outside the SafeSecret's namespace, so that it outlives it. `seen` has each state of its files."""
 
     def __init__(self, team, name):
         store, self.team, self.seen = team.site.store, team, []
         token, self.mount = store.folders.tokens / name, store.folders.mount(name)
-        token.write_text(store.plane.token("pods", team.namespace, installation.DELIVERY_AUDIENCE))
         env = programs.sidecar_env(store.ports, store.folders.ca_file, token, self.mount, name)
         env["SAFE_SECRETS"] = f"{team.name},pods/{team.namespace}"
+        token.write_text(register_pod(store.plane, name, team.namespace, env))
         store.workloads[name] = workload = Workload(name, "pods", team.namespace, self.mount, token, f"sidecar-{name}")
         command = (*programs.command("safe-sidecar"), "run")
         store.supervisor.start(store._program(workload.process, command, env, store.folders.logs))
