@@ -7,7 +7,7 @@ Backups and recovery; Manual and Python interface.
 
 import re
 
-from raftsafe.node.store.levels import RELEASES
+from raftsafe.node.store.levels import NEWEST, RELEASES
 from raftsafe.version import VERSION
 
 from .manual import ROOT, wrong_links
@@ -19,7 +19,9 @@ VERSIONS = re.findall(r"^## ([\d.]+)", TEXT, re.MULTILINE)
 
 def test_the_current_version_is_first_and_no_release_is_missing() -> None:
     assert VERSIONS[0] == VERSION
-    assert set(RELEASES.values()) <= set(VERSIONS)
+    # The newest level may belong to the next release, whose entry has no number yet.
+    released = {release for level, release in RELEASES.items() if level < NEWEST or "## Unreleased" not in TEXT}
+    assert released <= set(VERSIONS)
 
 
 def test_links_lead_to_existing_pages_and_headings() -> None:

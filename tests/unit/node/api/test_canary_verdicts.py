@@ -12,7 +12,7 @@ from ....fakes.certificates import issue
 from ....fakes.plans import BOTH_FORMS, first_pod, participant, passed
 from .canary_steps import NAME, PATH, admit, advance, canary, fail, release, settle
 from .rig import ADMIN
-from .test_content_checks import body
+from .writes import body
 
 INTERIM = Level.PLANS - 1
 API = "payments/Deployment/api"

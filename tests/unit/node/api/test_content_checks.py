@@ -1,7 +1,5 @@
 """Warnings about certificates in the answers of put, patch and apply, and canaries that are undone at once."""
 
-import base64
-
 import pytest
 
 from raftsafe.cli.sealing import seal
@@ -10,6 +8,7 @@ from raftsafe.node.certificates.trials import TrialChecker
 
 from ....fakes.certificates import DAY_MS, NOW_MS, issue
 from .rig import ADMIN
+from .writes import body
 
 NAME, PATH = "shop/tls", "/v1/secrets/shop/tls"
 ONE, TWO = issue("one"), issue("two")
@@ -17,10 +16,6 @@ GOOD, NEXT = {"tls.crt": ONE.crt, "tls.key": ONE.key}, {"tls.crt": TWO.crt, "tls
 MIXED = {"tls.crt": TWO.crt, "tls.key": ONE.key}
 WHY = "the private key in tls.key does not match the certificate in tls.crt"
 WARNINGS = [{"code": "key_mismatch", "fields": ["tls.crt", "tls.key"], "message": WHY}]
-
-
-def body(fields, **more):
-    return {"fields": {field: base64.b64encode(value).decode() for field, value in fields.items()}, **more}
 
 
 async def test_put_without_a_canary_is_stored_with_a_warning(api):

@@ -10,6 +10,10 @@ PODS = [f"api-{number}" for number in range(12)]
 WAYS = ("put", "patch", "apply")
 
 
+def body(fields, **more):
+    return {"fields": {field: base64.b64encode(value).decode() for field, value in fields.items()}, **more}
+
+
 async def write(api, way, value, query="", **more):
     body = {"fields": {"value": base64.b64encode(value).decode()}, **more}
     if way == "apply":
