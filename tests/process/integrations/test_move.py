@@ -161,10 +161,14 @@ def test_a_secret_that_the_chart_drops_is_kept_and_can_return_after_its_deletion
     assert release.password() == NEW_PASSWORD and release.get("secrets/db")["type"] == "kubernetes.io/basic-auth"
 
 
+# No pod runs here, so a canary that starts at once would end before it can be undone.
+LATER = "--not-before 2099-01-01"
+
+
 def test_an_undone_canary_does_not_make_equal_copies_differ(plane, tmp_path):
     release = Release(plane, tmp_path)
     release.move()
-    release.run(f"printf {NEW_PASSWORD} | safe patch {release.name} --field password --canary")
+    release.run(f"printf {NEW_PASSWORD} | safe patch {release.name} --field password --canary {LATER}")
     release.run(f"safe rollout undo {release.name}")
     assert "helm upgrade" in release.changes_nothing()
 
@@ -175,7 +179,7 @@ def test_a_move_leads_to_always_canary_and_still_compares_the_copies_then(plane,
     remedy = f"safe patch {release.name} --always-canary"
     assert remedy in release.move()
     release.run(remedy)
-    release.run(f"printf {NEW_PASSWORD} | safe patch {release.name} --field password")
+    release.run(f"printf {NEW_PASSWORD} | safe patch {release.name} --field password {LATER}")
     release.run(f"safe rollout undo {release.name}")
     assert remedy not in release.changes_nothing()
 
