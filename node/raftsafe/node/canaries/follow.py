@@ -77,7 +77,8 @@ def with_first_pod(participant: Participant, workload: Workload, look: Look, pre
     if participant.step is Step.QUEUED:
         return participant
     if participant.way is Way.NONE:
-        return replace(participant, obstacle=workload.inability or Gap.GONE)
+        has_completed = participant.obstacle is Gap.JOB
+        return replace(participant, obstacle=workload.inability or (Gap.JOB if has_completed else Gap.GONE))
     if participant.step is not Step.WANTED:
         participant = _without_unusable_pod(participant, workload, look, set(preferred))
     if participant.step is not Step.WANTED or participant.lost_pods >= MAX_LOST_PODS:

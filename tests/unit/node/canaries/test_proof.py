@@ -135,6 +135,17 @@ def test_a_job_is_not_waited_for_and_proves_nothing(has_prover, outcome, notify)
     assert (cluster.finish(), cluster.gaps()) == (outcome, {"report": Gap.JOB})
 
 
+def test_a_job_that_ends_during_the_canary_is_still_named_as_a_job():
+    cluster = Cluster()
+    cluster.add(check="key")
+    report = cluster.add("report", 1, "Job", notify="")
+    cluster.put(RIGHT)
+    cluster.until(lambda: cluster.plan().has_admitted)
+    report.change(replicas=0)
+    report.pods[0].delete()
+    assert (cluster.finish(), cluster.gaps()) == ("passed", {"report": Gap.JOB})
+
+
 def test_a_job_that_crashes_with_the_released_value_undoes_it():
     cluster = Cluster()
     cluster.add(check="ok", watch=0, start_seconds=20)
