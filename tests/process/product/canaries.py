@@ -29,7 +29,7 @@ class Canaries(Commands):
             self._stand_still(name, "paused")
         elif model.is_blocked(secret, granted):
             self._stand_still(name, "blocked")
-        elif trial.wave == 1 and granted:
+        elif trial.wave == 1 and granted - trial.pods:
             self._release(name)
         else:
             self._end(name, "resumed" if granted else "no_reader")

@@ -192,7 +192,6 @@ class Commands:
         words += ["--canary"] * canary + ["--pause"] * pause
         canary = canary or model.requires_canary(self.state.get(name))
         options = canary, checks.now(), pause
-        self.seen["patch during a canary"] += bool(name in self.state and self.state[name].trial)
         said = self.change(name, words, lambda one: model.patch(one, every, window, *options), changes)
         self.seen["patch with a canary"] += bool(said and canary)
 

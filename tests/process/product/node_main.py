@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from raftsafe.node.__main__ import main
-from raftsafe.node.canaries import driver, follow
+from raftsafe.node.canaries import driver, follow, look
 from raftsafe.node.delivery.volume_budget import VolumeBudget
 from raftsafe.node.rotations import driver as rotations
 from raftsafe.node.store import records, store
@@ -30,7 +30,7 @@ def allowed_wave(record):
 
 async def look_when_allowed(self, record, *more):
     if allowed_wave(record):
-        await look(self, record, *more)
+        await advance_canary(self, record, *more)
 
 
 async def commit_when_allowed(self, record, decision):
@@ -51,11 +51,12 @@ def room_of(self, namespace, named, size, *more):
 
 
 make_room, VolumeBudget.__init__ = VolumeBudget.__init__, room_of
-look, driver.CanaryDriver._advance = driver.CanaryDriver._advance, look_when_allowed
+advance_canary, driver.CanaryDriver._advance = driver.CanaryDriver._advance, look_when_allowed
 commit, driver.CanaryDriver._commit = driver.CanaryDriver._commit, commit_when_allowed
 advance, rotations.RotationDriver._advance = rotations.RotationDriver._advance, advance_when_allowed
 rotations.PASS_INTERVAL_SECONDS = rotations.RETRY_REFUSED_SECONDS = 0.05
-follow.RELOAD_SECONDS = driver.FIRST_REPORT_DELAY_SECONDS = driver.SLEEP_PER_WORK_SECOND = 0.0
+look.WATCH_SECONDS = follow.RELOAD_SECONDS = 0.0
+driver.FIRST_REPORT_DELAY_SECONDS = driver.SLEEP_PER_WORK_SECOND = 0.0
 follow.GRACE_SECONDS = driver.NODE_AWAY_SECONDS = 0.5
 driver.PASS_SECONDS = driver.CALM_SECONDS = 0.05
 store.Limits = functools.partial(
