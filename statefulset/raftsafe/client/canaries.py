@@ -219,5 +219,5 @@ def describe_untried(version: int, no_canary: bool = False, verdict: CanaryVerdi
     if waiver in _WAIVERS:
         return f"version {version} goes to all pods {_WAIVERS[waiver].format(by=by)}"
     if version == 1:
-        return "version 1 goes to all pods untested, because no pod could test it first"
+        return "version 1 goes to all pods untested, because a first value has no canary"
     return f"version {version} goes to all pods without a complete test: no pod could test it, or it was promoted early"
