@@ -35,11 +35,7 @@ def with_old_pods_observed(participant: Participant, workload: Workload, look: L
     if participant.way is Way.RELOAD and participant.step in (Step.QUEUED, Step.WANTED):
         participant = with_ailing_pods(participant, workload, look)
     old = [pod for pod in workload.pods if _speaks_for_settled_version(participant, pod, look)]
-    witness = next((pod for pod in old if pod.name == participant.witness and pod.is_connected), None)
-    if witness is None and participant.step is not Step.QUEUED:
-        # A rolling update stops the oldest pod last.
-        checked = (pod for pod in old if pod.is_connected and pod.spec.verifies)
-        witness = max(checked, key=lambda pod: pod.serves(look.wall_ms), default=None)
+    witness = _witness(participant, old, look)
     participant = replace(participant, witness="" if witness is None else witness.name)
     if not old:
         return participant
@@ -48,6 +44,14 @@ def with_old_pods_observed(participant: Participant, workload: Workload, look: L
     # A check that passes with the settled version can still tell a wrong one, even in a workload that is unready.
     can_tell = participant.is_required and witness is not None and not witness.is_unwell
     return replace(participant, is_failing=serves_nobody and not can_tell, failing_since_ms=since_ms)
+
+
+def _witness(participant: Participant, old: Sequence[Pod], look: Look) -> Pod | None:
+    """Keep the pod that repeats its check, or choose the oldest that serves, which a rolling update stops last."""
+    if participant.step is Step.QUEUED:
+        return None
+    checked = (pod for pod in old if pod.is_connected and pod.spec.verifies)
+    return max(checked, key=lambda pod: (pod.name == participant.witness, pod.serves(look.wall_ms)), default=None)
 
 
 def has_outage(participant: Participant, look: Look) -> bool:

@@ -4,7 +4,7 @@
 """
 
 import functools
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -233,10 +233,8 @@ def patch(
     """
     _check_canary_options(canary=canary, pause=pause, no_canary=no_canary)
     client = click.get_current_context().with_resource(options.client(timeout))
-    # Without any option, the command reads a value from the prompt or from standard input, as `put` does.
-    takes_values = any(sources.values()) or not (remove or change.given())
-    # With rotation settings, the store generates the values of --generate. Otherwise this command does.
-    in_store = attributes.rotates(change) and bool(sources["generate"] or sources["generate_default"])
+    takes_values = _takes_values(sources, remove, change)
+    in_store = _generates_in_store(sources, change)
     changes_fields = takes_values or bool(remove)
     report = Report(client, name if changes_fields else "")
     # These patches are refused below if they do not fit the stored fields.
@@ -274,6 +272,16 @@ def patch(
         answers.show(answer, as_json, text)
     if body.fields and write.is_tried(answer) and not answer.undone:
         _note_canary(client, name, answer, with_plan=not as_json)
+
+
+def _takes_values(sources: Mapping[str, Any], remove: Sequence[str], change: Attributes) -> bool:
+    """Without any option, a patch reads a value from the prompt or from standard input, as `put` does."""
+    return any(sources.values()) or not (remove or change.given())
+
+
+def _generates_in_store(sources: Mapping[str, Any], change: Attributes) -> bool:
+    """With rotation settings, the store generates the values of --generate. Otherwise this command does."""
+    return attributes.rotates(change) and bool(sources["generate"] or sources["generate_default"])
 
 
 def _keeps_all_values(stored: Secret, values: FieldValues, remove: Sequence[str]) -> bool:

@@ -123,8 +123,7 @@ def usage_of(
     updated = [pod for pod in reporting if _record_version(result, pod, rollout.name, by_pod)]
     listed = evidence.by_pod(consumers or Consumers())
     _record_applications(result, updated, by_pod, listed)
-    slow = {each.workload for each in rollout.skipped if each.reason == Gap.SLOW_PROBES}
-    result.slowly_probed = [name for name in map(full_name, updated) if name in listed and listed[name].group in slow]
+    result.slowly_probed = _slowly_probed(updated, listed, rollout)
     result.unproved = canaries.describe_skipped(rollout.skipped) + _describe_init_workloads(listed, rollout)
     result.unproved += evidence.describe_unproved(result.evidence, rollout, consumers or Consumers())
     for pod in rollout.init_pods:
@@ -138,6 +137,11 @@ def usage_of(
     silence = "did not respond" if len(rollout.failures) >= len(rollout.absent) else "was not queried"
     result.unknown += [f"{node} {silence}, and may serve pods with an older value" for node in rollout.unasked]
     return result
+
+
+def _slowly_probed(pods: Sequence[Standing], listed: Mapping[str, Consumer], rollout: Rollout) -> list[str]:
+    slow = {each.workload for each in rollout.skipped if each.reason == Gap.SLOW_PROBES}
+    return [name for name in map(full_name, pods) if name in listed and listed[name].group in slow]
 
 
 def _describe_init_workloads(listed: Mapping[str, Consumer], rollout: Rollout) -> list[str]:

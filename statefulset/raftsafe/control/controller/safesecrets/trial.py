@@ -61,18 +61,29 @@ def trial_status(
         return stored_status(resource, version, now, verdict.outcome == "untried", gaps)
     if stored is not None and own_canary is None and verdict is None:
         # The version has no canary any more. Its mark is "" if it passed, and None if the history is not available.
-        mark = ("untried" if stored.untried else "") if stored.version == version else (marks or {}).get(version)
+        mark = _mark(version, stored, marks)
         if mark is not None and mark not in FAILED_MARKS:
             return stored_status(resource, version, now, mark == "untried")
     if stored is not None and own_canary is not None and own_canary.state == "running" and not stored.deleted:
-        reason = PAUSED if own_canary.is_paused else BLOCKED if own_canary.is_blocked else TRYING
-        return with_ready_condition(resource, None, reason, _describe_running(resource, own_canary), now)
+        return with_ready_condition(resource, None, _reason(own_canary), _describe_running(resource, own_canary), now)
     outcome = f"version {version} was replaced or deleted during its canary"
     if own_canary is not None and own_canary.state == "undone":
         outcome = describe_canary(own_canary, namespace, verdict=verdict)
     return with_ready_condition(
         resource, False, UNDONE, f"{outcome}; it is not written again until the spec changes", now
     )
+
+
+def _mark(version: int, stored: Secret, marks: Marks) -> str | None:
+    if stored.version == version:
+        return "untried" if stored.untried else ""
+    return (marks or {}).get(version)
+
+
+def _reason(canary: Canary) -> str:
+    if canary.is_paused:
+        return PAUSED
+    return BLOCKED if canary.is_blocked else TRYING
 
 
 def _describe_running(resource: Resource, canary: Canary) -> str:
