@@ -193,6 +193,7 @@ class CanaryVerdict(Answer, frozen=True, kw_only=True):
     detail: Annotated[
         str, doc("undone: the answer of the check, the container's exit, the other secret, or a user's reason.")
     ] = ""
+    partner: Annotated[str, doc("undone: a secret that was written together with it, and may be the cause.")] = ""
     waiver: Annotated[str, one_of("", *Waiver, description="untried: why all pods get it.")] = ""
     by: Annotated[str, doc("The Kubernetes user who has undone or promoted it, if one has.")] = ""
 

@@ -116,6 +116,7 @@ def _verdict(version: int, stored: Verdict) -> answers.CanaryVerdict:
             pod=stored.pod,
             was_held=stored.was_held,
             detail=stored.detail,
+            partner=stored.partner,
             by=stored.by,
         )
     untested = _workloads(stored.gaps)

@@ -24,6 +24,8 @@ def sentence(verdict: Undone) -> str:
     why = words.get(verdict.cause, verdict.detail) or "its sidecar reports a failure"
     if verdict.was_held:
         why += "; the pod was held, and never became Ready"
+    if verdict.partner:
+        why += f"; {verdict.partner} was written together with it, and may be the cause"
     return commands.one_line(f"{verdict.pod}: {why}" if verdict.pod else why)
 
 

@@ -42,7 +42,7 @@ def decide(record: Record, look: Look) -> Plan | Verdict:
     plan = replace(plan, behind=order.ahead(record, plan, look.others))
     plan, failures = _followed(record, plan, look, is_resuming=bool(stored.behind))
     if (undone := _unexcused(plan, failures)) is not None:
-        return undone
+        return replace(undone, partner=next((name for name, _ in plan.partners), ""))
     if plan.behind:
         return plan
 

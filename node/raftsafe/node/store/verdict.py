@@ -60,6 +60,8 @@ class Undone(_Verdict, frozen=True, tag="undone"):
     was_held: bool = False
     by: _User = ""
     """The user who has undone or replaced it, or ""."""
+    partner: Annotated[str, Meta(max_length=320)] = ""
+    """A secret that was written together with it, and may have caused the pod's failure instead."""
 
 
 Verdict = Passed | Untried | Undone

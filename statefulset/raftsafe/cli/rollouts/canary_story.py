@@ -97,6 +97,8 @@ def _present_lines(rollout: Rollout, canary: Canary, wall_seconds: float) -> Ite
             yield line
     if canary.behind:
         yield _Line(f"the canary {canaries.describe_behind(canary)}")
+    if canary.is_released and any(first.is_failing and first.step == Step.WATCHED for first in rollout.first_pods):
+        yield _Line("the rest of the watch is skipped, because the old pods fail with the previous value")
     if canary.is_released:
         yield _Line("all pods: they get it now, and a failure before their rollout has ended still undoes it")
     yield from (_Line(f"warning: {remark}") for remark in plan.obstacles(canary))

@@ -22,6 +22,13 @@ _CAUSES: Final[dict[str, str]] = {
 
 def describe_cause(verdict: CanaryVerdict) -> list[str]:
     """Return the lines that say why a canary was undone."""
+    lines = _describe_failure(verdict)
+    if verdict.partner:
+        lines.append(f"{verdict.partner} was written together with it, and may be the cause")
+    return lines
+
+
+def _describe_failure(verdict: CanaryVerdict) -> list[str]:
     subject = f"the canary of version {verdict.version} was"
     detail = canaries.one_line(verdict.detail)
     if verdict.cause == Cause.USER:

@@ -93,5 +93,5 @@ def _describe(workload: str, event: Document) -> list[str]:
     quotas = f"kubectl describe quota -n {shell.names(workload.partition('/')[0])}"
     return [
         f"warning: {subject} could not create a pod at {output.when(_time_of(event))}: {message}",
-        f"hint: a new pod needs room beside the old ones; if a quota is full, raise it: {quotas}",
+        f"hint: correct what that message names; if a quota is full, raise it: {quotas}",
     ]

@@ -37,6 +37,13 @@ def test_restarted_pods_get_one_line_for_each_step(wait):
     )
 
 
+@pytest.mark.parametrize("is_failing", [False, True])
+def test_a_skipped_watch_is_explained(wait, is_failing):
+    cured = first("watched", "web-d", watched_until_ms=92_000, is_failing=is_failing)
+    _, lines = wait([running(ON_TRIAL, cured, wave=2), PASSED])
+    assert any("watch is skipped" in line for line in lines) == is_failing
+
+
 def test_a_later_turn_is_told_when_it_begins(wait):
     web = first("watched", "web-d", watched_until_ms=30_000)
     cache = {"workload": "shop/StatefulSet/cache", "way": "reload", "turn": 1}
@@ -141,6 +148,11 @@ def test_the_cause_of_an_undo_is_worded_from_the_verdict(wait, fields, cause):
     assert code == 1
     assert lines[0].startswith("the canary of version 2 was undone")
     assert lines[0].endswith(cause)
+
+
+def test_an_undo_names_the_secret_that_was_written_together_with_it(wait):
+    _, lines = wait([undone([], **CRASHED, partner="shop/key")])
+    assert lines[1].startswith("shop/key was written together with it")
 
 
 @pytest.mark.parametrize("cause", ["check_failed", "crashed", "user", "unknown"])

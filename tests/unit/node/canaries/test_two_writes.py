@@ -35,6 +35,7 @@ def test_secrets_that_are_written_together_fall_together():
     cluster.put(WRONG, OTHER)
     assert (cluster.finish(), cluster.finish(OTHER)) == ("undone", "undone")
     assert web.fewest_ready == 3
+    assert OTHER in cluster.why(), "the right value is not blamed alone"
 
 
 @pytest.mark.parametrize(("first", "second"), [(RIGHT, WRONG), (LATE, RIGHT), (WRONG, RIGHT)])
