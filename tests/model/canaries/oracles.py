@@ -175,10 +175,12 @@ class Oracles:
             has_settled = any(pod.has(other.value, name) for pod in self.site.pods for name in self._settled())
             if other.value != RIGHT and (is_together or has_settled):
                 return True
-        # A release can stop the old pods of such a workload before the leader has seen them fail.
+        # A release, or another canary's restart, can stop such a workload's old pods before the leader has seen them.
         broken = [app for app in self.site.apps if app.template.check in ("down", "refused")]
         is_replaced = (self.story.release_at is not None or self.story.has("deploy", "kill", app=app) for app in broken)
-        return bool(broken) and (self._lacks_web or any(is_replaced))
+        follows_other = any(other.at < write.at for other in self.story.writes.values())
+        is_between_pods = follows_other and any(app.kind == "StatefulSet" and app.replicas == 1 for app in broken)
+        return bool(broken) and (self._lacks_web or any(is_replaced) or is_between_pods)
 
     def _settled(self):
         return [name for name in self.story.writes if self.site.outcome(name) in ("passed", "untried")]
@@ -201,7 +203,8 @@ class Oracles:
         replaces_lost_pod = app.kind != "Deployment" and (
             self.story.has(*LOSSES, app=app) or app in self.have_been_down
         )
-        if is_idle or replaces_lost_pod:
+        is_old_template = pod.template.image != app.template.image  # a later release has replaced it
+        if is_idle or replaces_lost_pod or is_old_template:
             self.old_images.add((name, app, pod.template.image))
         assert (name, app, pod.template.image) in self.old_images, f"the new image of {pod} has the old key of {name}"
 
