@@ -222,7 +222,10 @@ class Oracles:
         least = self.fewest_wanted[app] = min(self.fewest_wanted[app], app.least_available)
         is_disturbed = story.has(*LOSSES, app=app)
         is_harmed = any(write.value == LATE for write in story.writes.values()) or site.is_old_key_revoked
-        if not (is_disturbed or is_harmed or self._lacks_web):
+        # For a further template, a parallel StatefulSet stops its highest pod although a lower one is not Ready.
+        is_parallel = app.spec.get("podManagementPolicy") == "Parallel"
+        is_overtaken = is_parallel and story.has("deploy", app=app)
+        if not (is_disturbed or is_harmed or is_overtaken or self._lacks_web):
             assert len(app.ready) >= least, f"{app.name} has fewer Ready pods than its strategy allows: {app.pods}"
 
         if app.pods and all(site.now < pod.sick_until or pod.unwell for pod in app.pods):
