@@ -5,7 +5,6 @@ import contextlib
 
 from raftsafe.node.base.clock import SystemClock
 from raftsafe.node.canaries.workloads import WorkloadLists
-from raftsafe.node.kube.census import Pod
 from raftsafe.node.kube.kube_api import KubeApi
 from raftsafe.node.kube.object_list import ObjectList, Turns
 
@@ -81,24 +80,26 @@ async def test_a_change_to_a_workload_shows_at_once(tmp_path):
         plane.install()
         (token := tmp_path / "node.token").write_text(plane.token("raftsafe", "safe-node"))
         plane.token("shop", "web")
-        pods = []
+        names = []
         for name in (f"web-{number}" for number in range(30)):
             template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": "a", "image": "a"}]}}
             spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
             plane.create("/apis/apps/v1/namespaces/shop/deployments", metadata={"name": name}, spec=spec)
-            pods.append(Pod("shop", "web", name, 0, [], uid=name, workload=f"Deployment/{name}", group=name))
+            names.append(f"shop/Deployment/{name}")
         api, turns = KubeApi(plane.url, plane.ca_file, token), Turns()
         workloads = WorkloadLists(api, SystemClock(), turns)
         try:
-            assert (await workloads.of(pods))[:2] == ({}, set())
+            assert set(await workloads.documents(names)) == set(names)
             seconds_of_first_list = turns.listing_seconds
 
             plane.shell("""kubectl -n shop rollout pause deployment/web-1
                 kubectl -n shop rollout restart deployment/web-2
                 kubectl -n shop patch deployment/web-3 -p '{"spec": {"minReadySeconds": 200}}'""")
             with changing(plane, "/apis/apps/v1/namespaces/shop/deployments/web-4"):
-                found = await workloads.of(pods)
-            assert (set(found.kept), found.outdated, found.min_ready_seconds["web-3"]) == ({"web-1"}, {"web-2"}, 200)
+                found = await workloads.documents(names)
+            assert found["shop/Deployment/web-1"]["spec"]["paused"]
+            assert found["shop/Deployment/web-2"]["metadata"]["generation"] == 2
+            assert found["shop/Deployment/web-3"]["spec"]["minReadySeconds"] == 200
             assert turns.listing_seconds == seconds_of_first_list
         finally:
             await api.close()
