@@ -160,7 +160,7 @@ def _followed(record: Record, plan: Plan, look: Look, *, is_resuming: bool = Fal
 
 
 def _resumed(record: Record, plan: Plan, each: Participant, look: Look, *, is_resuming: bool) -> Participant:
-    """Start waiting for a pod anew after another canary's turn, or if a first pod is gone that is still needed.
+    """Start waiting for a pod again after another canary's turn, or if a first pod is gone that is still needed.
 
     A user checks the pod of a pause. And a workload must not stay short of a pod until the others have passed too.
     """
