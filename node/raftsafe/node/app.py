@@ -203,7 +203,7 @@ class App:
             store=lambda: self.keyring.store,
             inherits=self.keyring.inherits,
             confirm=self._is_current,
-            gate=CanaryGate(self.tokens.kube_api, self.store.canaries, self.clock).check,
+            gate=CanaryGate(self.tokens.kube_api, self.store, self.clock).check,
         )
 
     async def _is_current(self, timeout: float) -> bool:

@@ -96,6 +96,10 @@ rules:
   - apiGroups: [apps]
     resources: [deployments, statefulsets, daemonsets]
     verbs: [get, list, watch]
+  # A new pod waits for a SafeSecret that was applied together with its release.
+  - apiGroups: [raftsafe.io]
+    resources: [safesecrets]
+    verbs: [get]
   # A put names the CronJobs that will not try its value. They usually have no pod at that time.
   - apiGroups: [batch]
     resources: [cronjobs]

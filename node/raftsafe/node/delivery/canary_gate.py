@@ -8,7 +8,6 @@ A pod's token has only its name, so its workload and its template are read from 
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlencode
@@ -21,24 +20,27 @@ from raftsafe.model.kube.lenient import Part, convert
 from raftsafe.model.kube.workload import Metadata
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.delivery import policy
+from raftsafe.node.delivery.pending_specs import PendingSpecs
 from raftsafe.node.kube import census
 from raftsafe.node.kube.kube_api import ApiUnavailable, KubeApi
 from raftsafe.node.store.records import Record
+from raftsafe.node.store.store import Store
 from raftsafe.node.tokens.verify import Workload
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import reasons
 
 UNCERTAIN_WAIT_MS: Final = 30_000
-"""How long a pod waits for a plan, or while it cannot be read. A busy or new leader needs some seconds."""
+"""How long a pod waits for a spec or a plan, or while it cannot be read. A busy or new leader needs some seconds."""
 ABANDONED_MS: Final = 600_000
 """A pod starts after all if the canary has not advanced for this long, as when more are running than a leader follows.
 """
 MAX_REMEMBERED_PODS: Final = 20_000
 RETRY_SECONDS: Final = 0.1
+_SPEC_RETRY_SECONDS: Final = 0.5
 _POLLS: Final = 20
 _POLL_SECONDS: Final = 0.1
 _LOOKUP_SECONDS: Final = 1.0
-"""This and all polls together must be shorter than the time that a sidecar waits for its WELCOME."""
+"""This, the lookup of SafeSecrets and all polls together must be shorter than a sidecar's wait for its WELCOME."""
 _MAX_RESPONSE_BYTES: Final = 4 << 20
 
 
@@ -77,7 +79,7 @@ def must_wait(record: Record, pod: Newcomer, wall_ms: int) -> bool:
     if not pod.workload:
         return is_newly_here and any(each.account == account for each in delaying)
     own = [each for each in delaying if each.workload == pod.workload]
-    return any(pod.revision not in each.old and pod.uid not in each.old for each in own)
+    return any(each.takes_any_pod or {pod.revision, pod.uid}.isdisjoint(each.old) for each in own)
 
 
 def _takes_part(record: Record, pod: Newcomer) -> bool:
@@ -100,11 +102,12 @@ class _PodList(Part, frozen=True):
 
 
 class CanaryGate:
-    """Compares new pods with the plans of the secrets that `canaries` returns."""
+    """Compares new pods with the plans of the running canaries."""
 
-    def __init__(self, api: KubeApi, canaries: Callable[[], Iterable[Record]], clock: Clock) -> None:
+    def __init__(self, api: KubeApi, store: Store, clock: Clock) -> None:
         self._api = api
-        self._canaries = canaries
+        self._canaries = store.canaries
+        self._specs = PendingSpecs(api, store.get)
         self._clock = clock
         self._waiting: dict[str, Newcomer] = {}
         """By UID, oldest first."""
@@ -124,6 +127,15 @@ class CanaryGate:
             frozenset(hello.named),
             self._clock.wall_ms(),
         )
+        is_newly_here = self._clock.wall_ms() < pod.since_ms + UNCERTAIN_WAIT_MS
+        if is_newly_here and (pending := await self._specs.first_of(pod.namespace, pod.want | pod.named)):
+            self._remember(pod)
+            raise Retry(
+                f"this pod waits until safe-control has written the new spec of the SafeSecret {pending}",
+                code=reasons.CANARY_WAIT,
+                hint=f"it starts anyway within {UNCERTAIN_WAIT_MS // 1000} s",
+                after=_SPEC_RETRY_SECONDS,
+            )
         awaited = self._awaited(pod)
         if awaited and not pod.workload:
             await asyncio.wait([self._reading.get(pod.uid) or self._begin_reading(pod)], timeout=_LOOKUP_SECONDS)

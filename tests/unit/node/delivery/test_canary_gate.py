@@ -9,10 +9,11 @@ import pytest
 
 from raftsafe.model.canaries import Gap, Step, Way
 from raftsafe.model.errors import Retry
-from raftsafe.node.delivery import canary_gate
+from raftsafe.node.delivery import canary_gate, pending_specs
 from raftsafe.node.delivery.canary_gate import ABANDONED_MS, UNCERTAIN_WAIT_MS, CanaryGate, Newcomer, must_wait
 from raftsafe.node.delivery.first_set import FirstSet
 from raftsafe.node.kube.kube_api import ApiUnavailable
+from raftsafe.node.store import authors
 from raftsafe.node.store import commands as c
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import reasons
@@ -118,7 +119,8 @@ class Node:
 
     def __init__(self, canary, trouble=""):
         self.now_ms, self.trouble, self.requests = NOW, trouble, 0
-        self.gate = CanaryGate(self, canary.log.store.canaries, self).check
+        self.observed_generation = 1
+        self.gate = CanaryGate(self, canary.log.store, self).check
         self._first_set = FirstSet(self._confirm, lambda: False, self, gate=self.gate)
 
     def wall_ms(self):
@@ -130,6 +132,8 @@ class Node:
     async def request(self, method, path, most):
         """A pod is called web-TEMPLATE-NUMBER."""
         self.requests += 1
+        if path == f"/apis/raftsafe.io/v1alpha1/namespaces/{NAME.replace('/', '/safesecrets/')}":
+            return await self._safesecret()
         assert (method, urlsplit(path).path) == ("GET", "/api/v1/namespaces/shop/pods")
         name = parse_qs(urlsplit(path).query)["fieldSelector"][0].removeprefix("metadata.name=")
         if self.trouble == "down":
@@ -150,6 +154,14 @@ class Node:
         body = bodies.get(self.trouble, json.dumps({"items": [{"metadata": metadata}]}).encode())
         return 403 if self.trouble == "forbidden" else 200, {}, body
 
+    async def _safesecret(self):
+        if self.trouble == "down":
+            raise ApiUnavailable("it cannot be reached")
+        if self.trouble == "hangs":
+            await asyncio.Event().wait()
+        resource = {"metadata": {"generation": 2}, "status": {"observedGeneration": self.observed_generation}}
+        return 403 if self.trouble == "forbidden" else 200, {}, json.dumps(resource).encode()
+
     async def serves(self, pod="web-new-2", account="web", **hello):
         hello = m.Hello(
             versions=(3,), token="t", pod="web", instance="1", agent="", **{"tries_at_startup": True} | hello
@@ -165,6 +177,7 @@ class Node:
 def quick_polls(monkeypatch):
     monkeypatch.setattr(canary_gate, "_POLL_SECONDS", 0)
     monkeypatch.setattr(canary_gate, "_LOOKUP_SECONDS", 0.01)
+    monkeypatch.setattr(pending_specs, "LOOKUP_SECONDS", 0.01)
 
 
 async def test_new_pod_waits_until_the_release_and_is_read_only_once(canary):
@@ -231,3 +244,42 @@ async def test_waiting_sidecar_gets_no_value_and_is_no_refusal_in_the_audit_log(
     assert client.refused.retry_ms > 0, "an init container gives up otherwise"
     assert NAME in client.refused.message and f"safe rollout status {NAME}" in client.refused.hint
     assert audit_lines() == []
+
+
+@pytest.fixture
+def declared(canary):
+    """No canary is running, and a SafeSecret has written the secret."""
+    canary.settle()
+    canary.put(b"three", author=authors.SAFESECRET)
+    return canary
+
+
+async def test_pod_waits_for_the_canary_of_a_safesecret_that_is_not_written_yet(declared):
+    node = Node(declared)
+    assert not await node.serves(want=(NAME,))
+    assert await node.serves("web-new-3", want=("shop/other",))
+    declared.put(b"four", canary=True, author=authors.SAFESECRET)
+    node.observed_generation = 2
+    declared.plan(restarted("web-new-1"))
+    assert not await node.serves(want=(NAME,))
+    declared.release()
+    assert await node.serves(want=(NAME,))
+
+
+async def test_pod_waits_only_briefly_for_a_safesecret(declared):
+    node = Node(declared)
+    assert not await node.serves(named=(NAME,))
+    node.now_ms += UNCERTAIN_WAIT_MS
+    assert await node.serves(named=(NAME,))
+
+
+@pytest.mark.parametrize("trouble", ["down", "hangs", "forbidden"])
+async def test_pod_does_not_wait_for_a_safesecret_that_cannot_be_read(declared, trouble):
+    assert await Node(declared, trouble).serves(want=(NAME,))
+
+
+async def test_only_the_successor_of_a_replaced_pod_waits_with_an_old_template(canary):
+    canary.plan(restarted(old=("old",), replaced_uid="uid-web-old-1"))
+    assert not await Node(canary).serves("web-old-2")
+    canary.plan(restarted("web-old-2", old=("old",)))
+    assert await Node(canary).serves("web-old-3")
