@@ -48,6 +48,7 @@ QUEUE = Participant(
     obstacle=Gap.UNREADY_POD,
     blocking_pod="demo/queue-1",
     restart_generation=7,
+    replaced_uid="uid-queue-1",
 )
 RUNNING = Plan(participants=(WEB, QUEUE), has_admitted=True, partners=(("demo/partner", 4),))
 RELEASED = replace(RUNNING, participants=(replace(WEB, step=Step.PASSED), QUEUE), released_ms=1_700_000_092_000)

@@ -152,6 +152,7 @@ rules:
     resources: [replicasets]
     verbs: [get]
   # The update of a StatefulSet never replaces an unready pod, such as one with a version that was undone.
+  # A canary replaces a single pod if a restart would stop all of them.
   - apiGroups: [""]
     resources: [pods]
     verbs: [delete]

@@ -111,9 +111,8 @@ class Oracles:
 
     @property
     def _lacks_web(self):
-        """Whether its check cannot judge: it has no pod, or it fails with the old key while another one passes."""
-        is_overruled = self.site.is_old_key_revoked and any(app.name == "api" for app in self.site.apps)
-        return is_overruled or self.was_web_unknown or self.story.has("scale to zero", app=self.web)
+        """Whether its check cannot judge, because it has no pod."""
+        return self.was_web_unknown or self.story.has("scale to zero", app=self.web)
 
     @property
     def _has_users_verdict(self):
@@ -268,8 +267,10 @@ class Oracles:
         if any(app.template.check in ("down", "refused") for app in site.apps):
             return
         seconds = write.ended_at - write.at - TURN_SECONDS * any(app.namespace == "guest" for app in site.apps)
-        # A plain restart starts several pods at once, and so does not pay for the start of a first one.
-        if self.web.spec.get("strategy") or (self.web.kind == "Deployment" and self.web.replicas >= 4):
+        # A plain restart starts several pods at once, and so does not pay for the start of a first one. Neither
+        # does it replace a single pod beforehand.
+        is_deployment = self.web.kind == "Deployment"
+        if self.web.spec.get("strategy") or (self.web.replicas >= 4 if is_deployment else self.web.replicas == 2):
             seconds -= self.web.template.start_seconds
         assert seconds <= story.restart_seconds + 120, f"a right key has taken {seconds} s"
         for app in site.apps:

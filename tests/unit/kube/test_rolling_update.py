@@ -30,18 +30,18 @@ def test_first_step_rounds_as_kubernetes_does(kind, replicas, rolling, stopped, 
 
 
 @pytest.mark.parametrize(
-    ("kind", "replicas", "strategy", "why"),
+    ("kind", "replicas", "strategy", "expected"),
     [
-        ("Deployment", 1, None, ""),
-        ("Deployment", 0, {"type": "Recreate"}, ""),
-        ("Deployment", 3, {"type": "Recreate"}, "its strategy is Recreate"),
-        ("Deployment", 3, {"rollingUpdate": {"maxUnavailable": "100%"}}, "its maxUnavailable covers all its pods"),
-        ("StatefulSet", 1, None, "it stops its only pod before it starts a new one"),
-        ("StatefulSet", 2, None, ""),
+        ("Deployment", 2, None, False),
+        ("Deployment", 1, {"type": "Recreate"}, False),
+        ("Deployment", 3, {"type": "Recreate"}, True),
+        ("Deployment", 3, {"rollingUpdate": {"maxUnavailable": "100%"}}, True),
+        ("StatefulSet", 2, None, True),
+        ("StatefulSet", 3, None, False),
     ],
 )
-def test_strategy_that_stops_all_pods_is_named(kind, replicas, strategy, why):
-    assert rolling_update.why_all_pods_stop(kind, workload(kind, replicas, strategy)) == why
+def test_update_of_several_pods_that_spares_none(kind, replicas, strategy, expected):
+    assert rolling_update.first_step(kind, workload(kind, replicas, strategy)).spares_no_pod == expected
 
 
 @pytest.mark.parametrize(

@@ -120,6 +120,7 @@ class FirstPod(Answer, frozen=True, kw_only=True):
     restart_generation: Annotated[
         int, doc("safe-control restarts the workload if its metadata.generation is this one; 0 for no restart.")
     ] = 0
+    replaced_uid: Annotated[str, doc("If set, safe-control deletes only the pod with this UID instead.")] = ""
 
     @property
     def namespace(self) -> str:

@@ -37,7 +37,7 @@ class Consumer(Answer, frozen=True, kw_only=True):
     unnamed: Annotated[bool, doc("It is in another namespace than the secret, and does not name it.")] = False
     pending: Annotated[bool, doc("Its application has not started, or it is a workload that lacks its pods.")] = False
     blocks_update: Annotated[bool, doc("It is not Ready, so its StatefulSet replaces no pod.")] = False
-    stops_all_pods: Annotated[bool, doc("An update of its workload stops all pods before a new one is Ready.")] = False
+    stops_all_pods: Annotated[bool, doc("Its workload has one pod, and stops it before a new one is Ready.")] = False
     lacks_check_port: Annotated[bool, doc("It has no check, because it does not declare the port in `verify`.")] = False
 
     @property

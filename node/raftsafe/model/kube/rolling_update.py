@@ -19,6 +19,11 @@ class Step(NamedTuple):
     def stops_all(self) -> bool:
         return 0 < self.replicas <= self.stopped
 
+    @property
+    def spares_no_pod(self) -> bool:
+        """Whether an update of several pods has stopped all old ones by the time that one new pod is Ready."""
+        return self.replicas > 1 and self.stopped >= self.replicas - 1
+
 
 def first_step(kind: str, workload: Document) -> Step:
     """Return what the first step of an update does, with the defaults and the rounding of Kubernetes' controllers.
@@ -42,18 +47,6 @@ def first_step(kind: str, workload: Document) -> Step:
     if not surge:
         stopped = max(stopped, 1)
     return Step(replicas, min(stopped, replicas), min(stopped + surge, replicas))
-
-
-def why_all_pods_stop(kind: str, workload: Document) -> str:
-    """Return the setting that lets an update stop every pod before a new one is Ready, or "" if there is none."""
-    step = first_step(kind, workload)
-    if not step.stops_all:
-        return ""
-    if _strategy(workload).get("type") == "Recreate":
-        return "its strategy is Recreate"
-    if step.replicas == 1:
-        return "it stops its only pod before it starts a new one"
-    return "its maxUnavailable covers all its pods"
 
 
 def is_observed(workload: Document) -> bool:

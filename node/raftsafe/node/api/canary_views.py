@@ -66,6 +66,7 @@ def _first_pod(participant: Participant) -> answers.FirstPod:
         is_required=participant.is_required,
         is_failing=participant.is_failing or bool(participant.failing_since_ms),
         restart_generation=participant.restart_generation,
+        replaced_uid=participant.replaced_uid,
     )
 
 

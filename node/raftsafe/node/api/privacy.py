@@ -166,7 +166,8 @@ class PodFilter:
             return first
         workload = self._pod_name(secret, first.workload)
         pod = self._pod_name(secret, first.pod)
-        return replace(first, workload=workload, pod=pod, uid="", blocking_pod="", restart_generation=0)
+        nameless = replace(first, workload=workload, pod=pod, uid="", blocking_pod="")
+        return replace(nameless, restart_generation=0, replaced_uid="")
 
     def _pod_name(self, secret: str, pod: str) -> str:
         """Return `pod` (namespace/name), or its pseudonym if it is hidden."""

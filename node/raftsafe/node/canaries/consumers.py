@@ -162,11 +162,12 @@ def _is_unready(pod: Pod) -> bool:
 def _with_workload(consumer: Consumer, pod: Pod, workload: Document) -> Consumer:
     """Add what a restart of its workload does to the pod."""
     kept, why = not_replaced(consumer.workload, workload["spec"], [{"name": pod.name}])
+    update = rolling_update.first_step(pod.kind, workload)
     return replace(
         consumer,
         not_replaced=why if kept else "",
         blocks_update=_is_unready(pod) and waits_for_unready_pods(pod.kind, workload["spec"]),
-        stops_all_pods=rolling_update.first_step(pod.kind, workload).stops_all,
+        stops_all_pods=update.stops_all and update.replicas == 1,
     )
 
 

@@ -9,8 +9,8 @@
 A failure at any time undoes it (judge.py). Without proof it waits for a user, with no time limit.
 
 A workload whose old pods are failing is tried like any other. But its failure is *excused*, and it is not waited for,
-if another workload can vouch for the version. A later turn cannot do that for a required workload, whose check may be
-the only one that uses the secret.
+if another workload can vouch for the version. The check of a required workload may be the only one that uses the
+secret. So it is excused only if it has no server to ask, and not by a later turn.
 """
 
 import math
@@ -144,7 +144,7 @@ def _followed(record: Record, plan: Plan, look: Look, *, is_resuming: bool = Fal
         workload = look.workload(stored.workload)
         each = stored
         if plan.behind:
-            each = replace(each, restart_generation=0, witness="")
+            each = replace(each, restart_generation=0, replaced_uid="", witness="")
         else:
             each = _resumed(record, plan, each, look, is_resuming=is_resuming)
             each = each if plan.released_ms else follow.with_old_pods_observed(each, workload, look)

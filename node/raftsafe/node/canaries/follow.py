@@ -2,6 +2,9 @@
 
 A workload that reloads lends a running pod. Any other gets a pod of a *fresh* template, which is one that is not in
 `Participant.old`. A release brings such a template by itself. Otherwise, the leader orders one restart.
+
+If that restart would leave no old pod to serve during the watch, as with the strategy Recreate, a single pod is deleted
+instead, and its successor goes first. The restart then follows the release (release.py).
 """
 
 import math
@@ -21,7 +24,7 @@ from raftsafe.node.store.plan import MAX_LISTED, RELOAD_SECONDS, Participant
 GRACE_SECONDS: Final = 30.0
 """How long an unready or disconnected pod is given to recover, before it counts as an obstacle."""
 WITNESS_SECONDS: Final = 3.0
-"""How long an old pod is given to repeat its check, before a restart that stops all old pods at once."""
+"""How long an old pod is given to repeat its check, before a restart that would stop all old pods."""
 OUTAGE_SECONDS: Final = 12.0
 """How long old pods must fail before a pod is not waited for. That is three checks, since one can fail by chance."""
 
@@ -41,8 +44,10 @@ def with_old_pods_observed(participant: Participant, workload: Workload, look: L
         return participant
     serves_nobody = (witness is not None and witness.is_unwell) or not any(pod.serves(look.wall_ms) for pod in old)
     since_ms = (participant.failing_since_ms or look.wall_ms) if serves_nobody else 0
-    # A check that passes with the settled version can still tell a wrong one, even in a workload that is unready.
-    can_tell = participant.is_required and witness is not None and not witness.is_unwell
+    # A failing check may be the only one that uses the secret, as after a revocation. So the owner's check is
+    # overruled only if the application runs well without the check's port, like a worker with a server's annotations.
+    lacks_server = witness is not None and witness.status.ready and Fact.NO_SERVER in witness.sidecar.facts
+    can_tell = participant.is_required and not lacks_server
     return replace(participant, is_failing=serves_nobody and not can_tell, failing_since_ms=since_ms)
 
 
@@ -131,11 +136,11 @@ def has_waiting_pod(participant: Participant, workload: Workload) -> bool:
 
 def _new_pod(participant: Participant, workload: Workload, preferred: set[str]) -> Pod | None:
     """Choose among the pods of the latest template. One that has the version already goes first."""
-    fresh = _fresh(participant, workload.pods)
-    if not fresh:
-        return next((pod for pod in workload.pods if pod.has_value), None)
-    latest = (pod for pod in fresh if pod.spec.revision == fresh[-1].spec.revision)
-    able = (pod for pod in latest if pod.has_value or pod.awaits_files)
+    if fresh := _fresh(participant, workload.pods):
+        candidates = [pod for pod in fresh if pod.spec.revision == fresh[-1].spec.revision]
+    else:
+        candidates = [pod for pod in workload.pods if pod.has_value or participant.takes_any_pod]
+    able = (pod for pod in candidates if pod.has_value or pod.awaits_files)
     return min(able, key=lambda pod: (not pod.has_value, pod.spec.uid not in preferred), default=None)
 
 
@@ -157,6 +162,7 @@ def _admitted(participant: Participant, pod: Pod, look: Look) -> Participant:
         obstacle=None,
         blocking_pod="",
         restart_generation=0,
+        replaced_uid="",
         witness="" if participant.witness == pod.name else participant.witness,
     )
 
@@ -178,19 +184,31 @@ def _awaiting_restart(participant: Participant, workload: Workload, look: Look) 
     generation = 0
     # If a restart has brought no pod in all that time, something reverts it, and would revert any number of them.
     is_futile = participant.obstacle is Gap.NO_POD and not participant.restart_generation
-    if obstacle is None and not is_futile and not _fresh(participant, workload.listed):
-        generation = 0 if _awaits_witness(participant, workload, look) else current_generation(workload)
+    replaced_uid = _pod_to_replace(participant, workload)
+    is_coming = bool(_fresh(participant, workload.listed)) or (bool(replaced_uid) and _awaits_successor(workload))
+    if obstacle is None and not (is_futile or is_coming or _awaits_witness(participant, workload, look)):
+        generation = current_generation(workload)
     blocking = _blocking_pod(workload) if has_waited(participant, GRACE_SECONDS, look) else ""
     if obstacle is None and blocking:
         obstacle = Gap.UNREADY_POD
-    participant = replace(participant, restart_generation=generation, blocking_pod=blocking)
+    participant = replace(participant, restart_generation=generation, replaced_uid=replaced_uid, blocking_pod=blocking)
     return _awaiting(participant, obstacle, look)
 
 
+def _pod_to_replace(participant: Participant, workload: Workload) -> str:
+    """Return the UID of the one pod to delete, or "" if a restart leaves old pods, or if those serve nobody."""
+    if not (workload.pods and workload.update.spares_no_pod) or participant.failing_since_ms:
+        return ""
+    newest_first = reversed(workload.pods)
+    return min(newest_first, key=lambda pod: pod.status.ready).spec.uid
+
+
+def _awaits_successor(workload: Workload) -> bool:
+    return sum(pod.spec.has_started for pod in workload.pods) < workload.update.replicas
+
+
 def _awaits_witness(participant: Participant, workload: Workload, look: Look) -> bool:
-    if not participant.witness or workload.document is None:
-        return False
-    if not rolling_update.first_step(workload.kind, workload.document).stops_all:
+    if not participant.witness or not (workload.update.stops_all or workload.update.spares_no_pod):
         return False
     if participant.failing_since_ms:  # two checks must do, because an outage lasts longer by this time
         return look.wall_ms < participant.failing_since_ms + 1000 * OUTAGE_SECONDS / 2
@@ -262,8 +280,7 @@ def with_surplus_spared(participant: Participant, workload: Workload) -> Partici
     unready = (pod for pod in _fresh(participant, workload.pods) if not pod.status.ready)
     unavailable = [pod for pod in unready if pod.awaits_files or pod.name == participant.pod]
     unavailable.sort(key=lambda pod: pod.name != participant.pod)
-    allowed = rolling_update.first_step(workload.kind, workload.document).started
-    surplus = [pod.spec.uid for pod in unavailable[max(allowed, 1) :]]
+    surplus = [pod.spec.uid for pod in unavailable[max(workload.update.started, 1) :]]
     return replace(participant, old=_with(participant.old, surplus, workload))
 
 

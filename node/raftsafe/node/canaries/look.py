@@ -138,6 +138,13 @@ class Workload:
     def kind(self) -> str:
         return self.name.split("/")[1]
 
+    @cached_property
+    def update(self) -> rolling_update.Step:
+        """What the first step of a restart would do."""
+        if self.document is None:
+            return rolling_update.Step(replicas=0, stopped=0, started=0)
+        return rolling_update.first_step(self.kind, self.document)
+
     @property
     def min_ready_seconds(self) -> int:
         return 0 if self.document is None else self.document["spec"].get("minReadySeconds") or 0

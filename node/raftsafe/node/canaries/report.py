@@ -43,6 +43,8 @@ class Fact(enum.IntFlag):
     CANNOT_START = 256
     """A new pod like it would wait for something that the version on trial does not bring."""
     HELD = 512
+    NO_SERVER = 4096
+    """It is unwell because nothing listens on the port of its check."""
 
 
 class Sidecar(NamedTuple):
@@ -109,6 +111,8 @@ def _sidecar(record: Record, receipt: Receipt, wall_ms: int) -> Sidecar:
         facts |= Fact.UNCONFIRMED
     if is_well is False:
         facts |= Fact.UNWELL
+    if is_well is False and reasons.is_absence(standing.unwell):
+        facts |= Fact.NO_SERVER
     return Sidecar(facts, standing.unwell if has_value else "")
 
 

@@ -71,6 +71,8 @@ class Participant(Struct, frozen=True, kw_only=True, array_like=True, gc=False):
     """Its pods that reload, and were unhealthy when one was lent or, later, when the version was released."""
     failing_since_ms: Millis = 0
     """Since when its pods with the settled version have served nobody, without a break; or 0."""
+    replaced_uid: _Id = ""
+    """The one pod that is deleted instead of a restart, or "". Its successor has an `old` template, and goes first."""
 
     @property
     def restarts(self) -> bool:
@@ -85,6 +87,11 @@ class Participant(Struct, frozen=True, kw_only=True, array_like=True, gc=False):
     def can_prove(self) -> bool:
         """Whether it says something about the version by being healthy with it."""
         return self.is_reader and self.evidence is not Evidence.NONE and (self.is_healthy or self.obstacle is None)
+
+    @property
+    def takes_any_pod(self) -> bool:
+        """Whether its next new pod goes first, whatever its template."""
+        return self.step is Step.WANTED and bool(self.replaced_uid)
 
     def is_first_pod(self, pod: str, uid: str) -> bool:
         """A token that is bound to no pod has no UID, so the name alone decides."""

@@ -38,8 +38,8 @@ _NO_PORT: Final = Remark(
     "if it serves that port, add it to the container's `ports`",
 )
 _STOPS_ALL: Final = Remark(
-    "is down until the undo if the value is wrong: its update stops all its pods before a new one is Ready",
-    "use a rolling update that keeps an old pod, which in a StatefulSet needs two replicas",
+    "is down until the undo if the value is wrong: its update stops its only pod before a new one is Ready",
+    "give it two replicas, or a rolling update that starts the new pod first",
 )
 _UNTIL_RUN: Final = "keep the old value valid until it has run with the new one"
 

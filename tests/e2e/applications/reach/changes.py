@@ -9,11 +9,10 @@ from ...healing.store import NAMESPACE, Store
 from ..cases import require
 from ..load import say
 from ..pods import Pod, is_ready
-from .manifests import FIELD, MOVED, SECRET, WEB, Kind
+from .manifests import FIELD, MOVED, SECRET, WEB
 from .rows import KILLS, Event, Result, Row, Value, violations
 from .scene import Scene
 
-WARNING: Final = f"{WEB} is down until the undo"
 STALLED_SECONDS: Final = 15
 """A twin's update is over when no pod has started with the value for this long, and all that did have failed."""
 LATE_SECONDS: Final = 40
@@ -47,7 +46,7 @@ class Canary:
         self._safe("rollout", "status", self._secret, "--wait", "--timeout", "120")
         victims = self._victims()
         with scene.measured() as result:
-            advice = self._write(row.value, "--canary")
+            self._write(row.value, "--canary")
             self._disturb(victims)
             status = self._store.safe("rollout", "status", self._secret, "--wait", "--timeout", "900")
             said = status.stdout + status.stderr
@@ -63,8 +62,6 @@ class Canary:
         else:
             is_blamed = verdict.get("pod", "").startswith(f"{scene.namespace}/{WEB}")
             require(later and is_blamed, f"not undone by {WEB}: {said}")
-        if row.kind == Kind.RECREATE:
-            require(WARNING in advice, f"no warning: {advice}")
         result.seconds = (later[-1] if later else ended) - written
         return result
 

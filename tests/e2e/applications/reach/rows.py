@@ -68,7 +68,9 @@ class Row:
     @property
     def ready_floor(self) -> int:
         """The Ready pods that the workload's default strategy keeps, less those that fail late or that the test removes."""
-        max_unavailable = {Kind.ROLLING: self.replicas // 4, Kind.RECREATE: self.replicas}.get(self.kind, 1)
+        if self.kind == Kind.RECREATE or (self.kind != Kind.ROLLING and self.replicas == 2):
+            return self.replicas - 1  # only one pod is replaced
+        max_unavailable = self.replicas // 4 if self.kind == Kind.ROLLING else 1
         fails_late = self.value in (Value.LATE, Value.LATE_IN_ONE)
         return max(0, self.replicas - max_unavailable - fails_late - self.removes_pods)
 

@@ -7,7 +7,7 @@ Each row and each twin has its own namespace. They run concurrently, because mos
 - A wrong value is undone after one pod of each workload has started with it, whatever a PodDisruptionBudget allows.
 - The Ready pods never fall below what the workload's strategy keeps, less the one that fails.
 - If a deployment or a drain removes the first pod, at most two pods start with it, one after the other.
-- With the strategy `Recreate`, the put must warn.
+- With the strategy `Recreate`, and in a StatefulSet or DaemonSet of two, all pods but one stay Ready.
 - A right value passes without a failed request, and replaces each pod once.
 """
 

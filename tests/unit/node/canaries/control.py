@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from raftsafe.control.controller.restarting.orders import orders_in
 from raftsafe.control.controller.restarting.recovery import Claim, claim_of
 from raftsafe.model.api.answers import Canary
+from raftsafe.model.kube import rolling_update
 from raftsafe.model.kube.workloads import not_replaced
 from raftsafe.node.api import canary_views
 from raftsafe.node.store.records import SUPERSEDED, UNDONE
@@ -19,12 +20,26 @@ if TYPE_CHECKING:
 
 def reconcile(cluster: Cluster) -> None:
     running = {record.name: canary_views.canary(record) for record in cluster.store.canaries() if record.trying}
-    orders = {(order.namespace, order.workload, order.generation) for order in orders_in(running)}
     for app in cluster.apps:
-        if (app.namespace, (app.kind, app.name), app.generation) in orders:
-            app.restart(cluster.now)
-        elif app.is_restartable and app.template.restarts:
-            _replace_outdated(app, list(running.values()))
+        own = (order for order in orders_in(running) if order.namespace == app.namespace)
+        orders = [order for order in own if order.workload == (app.kind, app.name)]
+        for order in orders:
+            if order.generation == app.generation and order.replaced_uid:
+                _delete_if_spare(app, order.replaced_uid)
+            elif order.generation == app.generation:
+                app.restart(cluster.now)
+                break
+        else:
+            if app.is_restartable and app.template.restarts:
+                _replace_outdated(app, list(running.values()))
+
+
+def _delete_if_spare(app: App, uid: str) -> bool:
+    pod = next((pod for pod in app.pods if pod.uid == uid), None)
+    if pod is None or not any(other is not pod for other in app.ready):
+        return False
+    pod.delete()
+    return True
 
 
 def _replace_outdated(app: App, running: list[Canary]) -> None:
@@ -76,8 +91,11 @@ def _recover(app: App, outdated: list[Pod], rejected: list[Pod], running: list[C
     moments = Counter(pod.template.restarted_at for pod in app.pods if pod.is_connected)
     earlier = [moment for moment, _ in moments.most_common() if moment not in spoiled]
     are_others_due = len(_staying(app, outdated)) > len(staying) and claim is Claim.NONE
+    is_single = len(outdated) == 1 and rolling_update.first_step(app.kind, app.document()).spares_no_pod
     if earlier and claim is Claim.NONE:
         app.restart(earlier[0])
+    elif is_single and _delete_if_spare(app, staying[0].uid):
+        pass
     elif (any(pod.is_ready for pod in staying) or are_others_due) and claim is not Claim.QUEUED:
         app.restart(app.cluster.now)
     else:

@@ -161,12 +161,14 @@ def test_an_unready_workload_is_tried_like_any_other(shape, value, outcome):
 
 
 @pytest.mark.parametrize(
-    "broken", [{"check": "refused"}, {"check": "down"}, {"check": "down", "notify": "http"}], ids=str
+    "broken",
+    [{"name": "broken", "check": "refused"}, {"name": "guest/broken", "check": "down", "notify": "http"}],
+    ids=str,
 )
 def test_a_workload_that_fails_with_any_value_is_a_gap_if_another_proves_it(broken):
     cluster = Cluster()
     cluster.add(check="key")
-    cluster.add("broken", 2, **broken)
+    cluster.add(replicas=2, **broken)
     cluster.put(RIGHT)
     assert (cluster.finish(), cluster.gaps()) == ("passed", {"broken": Gap.UNHEALTHY})
 
@@ -212,6 +214,7 @@ def test_a_pod_that_starts_with_the_old_value_and_is_not_ready_yet_does_not_end_
     cluster = Cluster()
     web = cluster.add(replicas=2, start_seconds=40, **SHAPES["recreate"])
     cluster.put(RIGHT)
+    web.deploy()
     cluster.until(lambda: web.reached(RIGHT))
     first, second = sorted(web.pods, key=lambda pod: pod.is_waiting)
     second.gives_up_waiting = True

@@ -126,7 +126,7 @@ def test_a_new_image_never_starts_with_the_old_key(shape, delay, restarts):
     assert cluster.finish() == "passed"
     for app in apps:
         assert app.runs_with(RIGHT)
-        assert app.restarts == restarts
+        assert app.restarts == (0 if "strategy" in app.spec else restarts)
         assert {pod.template.image for pod in app.reached(OLD)} == {1}
 
 

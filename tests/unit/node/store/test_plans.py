@@ -67,6 +67,7 @@ def largest_plan():
         pods = {field: f"a/{noise(318, number, field)}" for field in ("pod", "blocking_pod", "witness")}
         counts = ("turn", "crashes", "lost_pods", "restart_generation", "startup_seconds")
         more = pods | dict.fromkeys(counts, MAX_INT) | {"uid": ids[0], "revision": ids[1], "old": ids, "ailing": ids}
+        more["replaced_uid"] = ids[2]
         return participant(workload(number), account=f"a/{noise(253, number)}", step=Step.WATCHED, **more)
 
     partners = tuple((f"a/{noise(200, number)}", MAX_INT) for number in range(MAX_LISTED))

@@ -123,6 +123,14 @@ class Namespace:
         }
         return self._api.patch(self.path(workload), body) is not None
 
+    def delete_if_spare(self, workload: Workload, uid: str) -> bool:
+        """Delete the workload's pod with this UID if another one is Ready, and return whether it was deleted."""
+        pods = list(self.readiness(workload))
+        name = next((pod["name"] for pod, _ in pods if pod["uid"] == uid), None)
+        if name is None or not any(is_ready for pod, is_ready in pods if pod["uid"] != uid):
+            return False
+        return self._api.delete(kube_paths.PODS.one(self.name, name), uid=uid)
+
     def delete_if_unready(self, pod: Metadata, account: str) -> bool:
         """Delete the pod if it is not Ready, and return whether it was deleted.
 

@@ -2,7 +2,8 @@
 
 An *order* is an entry of a plan that has a `restart_generation`. Its workload is restarted if that is its generation.
 The restart raises the generation, so an order has one effect, however many canaries give it and however often it is
-read. What is remembered here only saves requests.
+read. So has an order with a `replaced_uid`, which deletes that one pod instead. What is remembered here only saves
+requests.
 """
 
 import logging
@@ -36,6 +37,7 @@ class Order(NamedTuple):
     namespace: str
     workload: Workload
     generation: int
+    replaced_uid: str
 
 
 def orders_in(canaries: Mapping[str, Canary]) -> Iterator[Order]:
@@ -44,7 +46,10 @@ def orders_in(canaries: Mapping[str, Canary]) -> Iterator[Order]:
         for first in canary.first_pods if canary.state == "running" else ():
             kind, _, name = first.workload.partition("/")[2].partition("/")
             if first.restart_generation and kind in WORKLOADS and kube_paths.is_object_name(name):
-                yield Order(secret, canary.version, first.namespace, (kind, name), first.restart_generation)
+                workload = kind, name
+                yield Order(
+                    secret, canary.version, first.namespace, workload, first.restart_generation, first.replaced_uid
+                )
 
 
 class Orders:
@@ -106,13 +111,17 @@ class Orders:
             why = BACKS_OFF.format(secret=order.secret)
             self._steps.obstacles.report(namespace.name, workload, namespace.pods_of(workload), why)
             return
-        if not namespace.set_restarted_at(workload, document, self._now()):
+        if order.replaced_uid:
+            if not namespace.delete_if_spare(workload, order.replaced_uid):
+                return
+        elif not namespace.set_restarted_at(workload, document, self._now()):
             del self._attempted_at[order]
             return
         if is_foreign:
             self._steps.pauses.begin(path, self._clock())
         cause = f"to try version {order.version} of {order.secret}"
-        log.info("%s %s/%s is restarted, %s", workload[0], namespace.name, workload[1], cause)
+        action = "replaces one pod" if order.replaced_uid else "is restarted"
+        log.info("%s %s/%s %s, %s", workload[0], namespace.name, workload[1], action, cause)
 
     def _is_foreign(self, namespace: Namespace, order: Order) -> bool:
         """Return whether the secret is from another namespace, and no pod of the workload names it."""

@@ -4,7 +4,8 @@ The first of these remedies that applies is taken:
 
 1. If pods from before the canary's restart are still running, the template gets their annotation back. They keep
    running, and the workload's controller removes the newer pods.
-2. Rejected pods that are not Ready are deleted.
+2. Rejected pods that are not Ready are deleted. So is a single one whose canary has avoided a restart, because that
+   would have stopped all pods.
 3. The workload is restarted, so that its own strategy replaces the Ready ones.
 
 New pods do not get the rejected version, so none of this can repeat, and it needs no pause.
@@ -28,6 +29,7 @@ from raftsafe.control.controller.restarting.foreign import ForeignUndos
 from raftsafe.control.controller.restarting.plan import Metadata, Workload
 from raftsafe.control.controller.restarting.steps import Receipts, RestartSteps
 from raftsafe.control.controller.restarting.versions import Versions
+from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.model.api.answers import Canary
 from raftsafe.model.canaries import Step, Way
 from raftsafe.model.kube import rolling_update
@@ -122,10 +124,23 @@ class Recovery:
         is_any_ready = any(pod["uid"] in ready for pod in staying)
         # Pods that are outdated for another cause need a restart anyway, which replaces the rejected ones too.
         are_others_due = len(namespace.staying(document, outdated)) > len(staying) and claim is Claim.NONE
+        if len(outdated) == 1 and self._deletes_first_pod(namespace, workload, document, staying[0]):
+            return
         if (is_any_ready or are_others_due) and claim is not Claim.QUEUED:
             self._change_template(namespace, receipts, workload, document, staying, self._now())
         else:
             self._steps.delete_unready(namespace, receipts, workload, staying)
+
+    def _deletes_first_pod(
+        self, namespace: Namespace, workload: Workload, document: Mapping[str, Any], pod: Metadata
+    ) -> bool:
+        if not rolling_update.first_step(workload[0], document).spares_no_pod:
+            return False
+        try:
+            return namespace.delete_if_spare(workload, pod["uid"])
+        except (ForbiddenError, UnavailableError) as error:
+            self._steps.obstacles.report_refusal(namespace.name, workload, [pod], "this pod cannot be deleted", error)
+            return False
 
     def _change_template(
         self,

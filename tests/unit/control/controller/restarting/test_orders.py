@@ -163,3 +163,18 @@ def test_pods_that_are_left_after_a_pass_are_restarted_without_a_pause(api, serv
         web.report(number, 2, started=1)
     control.reconcile()
     assert web.restarted not in (None, first)
+
+
+@pytest.mark.parametrize(("is_other_ready", "left"), [(True, ["web-0"]), (False, ["web-0", "web-1"])])
+def test_order_for_one_pod_deletes_it_unless_no_other_is_ready(
+    api, server, store, leader, start_control, is_other_ready, left
+):
+    web = Workload(api, server, strategy={"type": "Recreate"})
+    web.create_pod(0, 1, ready=is_other_ready)
+    uid = api.cluster.get(("", "pods", "shop", "web-1"))["metadata"]["uid"]
+    leader.plan(entry(web.full_name, restart_generation=web.generation, replaced_uid=uid))
+    start_control().follow_plans(store.canaries())
+    assert (web.pods(), web.restarted) == (left, None)
+    web.create_pod(1, 2)
+    start_control().follow_plans(store.canaries())
+    assert web.pods() == ["web-0", "web-1"] and api.cluster.denied == []

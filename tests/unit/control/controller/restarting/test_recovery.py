@@ -95,7 +95,8 @@ def test_otherwise_an_unready_pod_is_deleted_and_a_ready_one_causes_one_restart(
     for _ in range(2):
         start_control().reconcile()
         web.set_status(available=2)
-    assert (web.pods(), web.generation) == ((BOTH, generation + 1) if ready else (["web-0"], generation))
+    is_restarted = ready and kind == "Deployment"  # the restart of the others would stop both their pods
+    assert (web.pods(), web.generation) == ((BOTH, generation + 1) if is_restarted else (["web-0"], generation))
 
 
 def test_annotation_of_another_rejected_pod_is_not_put_back(api, server, store, start_control, put):
