@@ -37,7 +37,10 @@ _Overlap = Annotated[
 _RotateCanary = Annotated[bool, Meta(description="Rotations go through a canary.")]
 _AlwaysCanary = Annotated[
     bool,
-    Meta(description="Every new value goes through a canary, unless its write has no_canary. Omitted: unchanged."),
+    Meta(
+        description="true: every new value goes through a canary, unless its write has no_canary. false: only a write "
+        "that asks for a canary gets one. null: like true while the secret is `verified`. Omitted: unchanged."
+    ),
 ]
 _Applier = Annotated[
     Workload,
@@ -87,6 +90,10 @@ class Attributes(Struct, frozen=True, kw_only=True):
     def removes_always_canary(self) -> bool:
         """Return whether this change turns `always_canary` off."""
         return self.always_canary is None or self.always_canary is False
+
+    def requires_canary(self, *, verified: bool) -> bool:
+        """Return whether each change is tried without being asked to, given whether a workload verifies the secret."""
+        return self.always_canary if isinstance(self.always_canary, bool) else verified
 
     @property
     def tries_rotations(self) -> bool:

@@ -430,6 +430,16 @@ class Secret(Attributes, frozen=True, kw_only=True, dict=True):
     ) = UNSET
     risks: Annotated[LoginRisks, doc("Only with risks=true, an applier and generated fields.")] | UnsetType = UNSET
     no_canary: NoCanary | UnsetType = UNSET
+    verified: Annotated[bool, doc("A workload of its namespace uses it, and has `raftsafe.io/verify`.")] = False
+
+    @property
+    def tries_changes(self) -> bool:
+        """Whether each change of what pods see gets a canary, unless its write has `no_canary`."""
+        return self.requires_canary(verified=self.verified)
+
+    @property
+    def tries_rotations(self) -> bool:
+        return bool(self.rotate_canary) or self.tries_changes
 
 
 class Page(Answer, frozen=True, kw_only=True):

@@ -105,7 +105,7 @@ _Canary = Annotated[
 _NoCanary = Annotated[
     bool,
     about(
-        "Deliver the new version to all pods at once, even if the secret has `always_canary`.",
+        "Deliver the new version to all pods at once, even if the secret requires a canary.",
         hint="true: no pod tries it first",
     ),
 ]
@@ -174,9 +174,9 @@ def _check_no_canary(body: Put | Patch) -> None:
         raise Rejected("canary and no_canary are both set", hint="specify only one of them")
 
 
-def _lacks_canary(body: Put | Patch | Declared, stored: Attributes) -> bool:
+def _lacks_canary(body: Put | Patch | Declared, stored: Attributes, verified: bool) -> bool:
     """`canary: false` is no way out, because generated clients send their defaults."""
-    return bool(body.over(stored).always_canary) and not body.canary
+    return body.over(stored).requires_canary(verified=verified) and not body.canary
 
 
 def _check_complete_fields(fields: Mapping[str, object], attributes: Attributes) -> None:
@@ -220,9 +220,9 @@ class Put(Request, Attributes, frozen=True, kw_only=True):
         _check_complete_fields(self.fields, self)
         _check_size_and_attributes(self.fields, self, WINDOW_KEPT)
 
-    def lacks_canary(self, stored: Attributes) -> bool:
+    def lacks_canary(self, stored: Attributes, *, verified: bool = False) -> bool:
         """Return whether a secret with these attributes requires a canary that this write does not ask for."""
-        return _lacks_canary(self, stored) and not self.no_canary
+        return _lacks_canary(self, stored, verified) and not self.no_canary
 
 
 class Patch(Request, Attributes, frozen=True, kw_only=True):
@@ -261,9 +261,9 @@ class Patch(Request, Attributes, frozen=True, kw_only=True):
         if not (changes or self.promote or self.resume):
             raise Rejected("there is nothing to change", hint='for example, {"fields": {"password": "<base64>"}}')
 
-    def lacks_canary(self, stored: Attributes) -> bool:
+    def lacks_canary(self, stored: Attributes, *, verified: bool = False) -> bool:
         """Return whether a secret with these attributes requires a canary that this write does not ask for."""
-        return _lacks_canary(self, stored) and bool(self.fields) and not self.no_canary
+        return _lacks_canary(self, stored, verified) and bool(self.fields) and not self.no_canary
 
 
 class Declared(Request, Attributes, frozen=True, kw_only=True):
@@ -295,9 +295,9 @@ class Declared(Request, Attributes, frozen=True, kw_only=True):
         _check_size_and_attributes(self.fields, self, WINDOW_KEPT)
         check_grants(self.grants)
 
-    def lacks_canary(self, stored: Attributes) -> bool:
+    def lacks_canary(self, stored: Attributes, *, verified: bool = False) -> bool:
         """Return whether a secret with these attributes requires a canary that this write does not ask for."""
-        return _lacks_canary(self, stored)
+        return _lacks_canary(self, stored, verified)
 
 
 class Apply(Request, frozen=True, kw_only=True):
