@@ -473,7 +473,7 @@ class Session:
             former=tuple(sorted(self._inventory.kept_former_secrets())),
             tries_at_startup=in_use.restarts_on_change(self._settings) and keeps_running,
             notify_kind=self._settings.notify.kind if self._settings.notify else "none",
-            verifies=self._settings.verify is not None,
+            verifies=bool(self._settings.verify or self._settings.check_container),
             optional=self._settings.optional_secrets,
             excluded=self._settings.excluded_secrets,
             removed=self._inventory.removed_versions(have),

@@ -18,7 +18,7 @@ from raftsafe.node.kube.kube_api import KubeApi
 from raftsafe.node.kube.object_list import ObjectList, Turns, path_of
 from raftsafe.node.kube.probes import ProbeTimes
 from raftsafe.node.kube.shared_lists import SharedLists
-from raftsafe.sidecar.settings.notify_rule import RECHECK_SECONDS, VerifyRule, parse_verify
+from raftsafe.sidecar.settings.notify_rule import RECHECK_SECONDS, ContainerRule, VerifyRule, parse_verify
 
 log = logging.getLogger("node.rotation")
 
@@ -180,7 +180,7 @@ def revision_of(metadata: Metadata) -> str:
     return metadata.labels.get("pod-template-hash") or metadata.labels.get("controller-revision-hash") or ""
 
 
-def _checks(pod: kube_pod.Pod, store: str) -> Iterator[VerifyRule]:
+def _checks(pod: kube_pod.Pod, store: str) -> Iterator[VerifyRule | ContainerRule]:
     for env in pods.environments(pod, store):
         with contextlib.suppress(ValueError):  # the sidecar refuses it too, and never starts
             if rule := parse_verify(env.get("SAFE_VERIFY", ""), holds=env.get("SAFE_HOLD") == "true"):
@@ -274,7 +274,8 @@ class Census:
         metadata = pod.metadata
         checks = list(_checks(pod, self._store))
         # The time for one whole further check counts too, if that is longer.
-        check_seconds = (max(rule.within, RECHECK_SECONDS + rule.timeout) for rule in checks)
+        requests = (rule for rule in checks if isinstance(rule, VerifyRule))
+        check_seconds = (max(rule.within, RECHECK_SECONDS + rule.timeout) for rule in requests)
         return known._replace(
             variables=pods.variables(pod, self._store),
             verifies=pods.verifies(pod, self._store),

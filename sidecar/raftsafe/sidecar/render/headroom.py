@@ -62,7 +62,8 @@ def data_bytes() -> int | None:
 
 def _sends_http(environment: Mapping[str, str]) -> bool:
     notify = notify_rule.parse(environment.get("SAFE_NOTIFY", ""))
-    return bool((notify and notify.kind == "http") or notify_rule.parse_verify(environment.get("SAFE_VERIFY", "")))
+    verify = notify_rule.parse_verify(environment.get("SAFE_VERIFY", ""))
+    return bool(notify and notify.kind == "http") or isinstance(verify, notify_rule.VerifyRule)
 
 
 def _free_bytes() -> int | None:

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from raftsafe.sidecar.settings import duration, notify_rule, render_rules, replacement
 from raftsafe.sidecar.settings import route as routes
-from raftsafe.sidecar.settings.notify_rule import NotifyRule, VerifyRule
+from raftsafe.sidecar.settings.notify_rule import ContainerRule, NotifyRule, VerifyRule
 from raftsafe.sidecar.settings.render_rules import RenderRule
 from raftsafe.sidecar.settings.replacement import Replacement
 from raftsafe.sidecar.wire import names
@@ -71,6 +71,9 @@ class Settings:
     render: tuple[RenderRule, ...] = ()
     notify: NotifyRule | None = None
     verify: VerifyRule | None = None
+    """The request of `verify`. None also if an init container is the check."""
+    check_container: str = ""
+    """The init container that `verify` names, or ""."""
     allow_disk: bool = False
     max_staleness: float = 0.0
     """Seconds without a node after which the sidecar warns, or 0 for never."""
@@ -202,7 +205,7 @@ def _parse_notify(text: str) -> NotifyRule | None:
         raise VariableError("SAFE_NOTIFY", f": {error}") from None
 
 
-def _parse_verify(text: str, holds: bool = False) -> VerifyRule | None:
+def _parse_verify(text: str, holds: bool = False) -> VerifyRule | ContainerRule | None:
     try:
         return notify_rule.parse_verify(text, holds)
     except ValueError as error:
@@ -227,10 +230,10 @@ def _read_flag(env: Mapping[str, str], key: str) -> bool:
 
 def _read_hold(env: Mapping[str, str]) -> bool:
     rule = env.get("SAFE_VERIFY", "")
-    has_check = _parse_verify(rule) is not None
+    has_request = isinstance(_parse_verify(rule), VerifyRule)
     holds = _read_flag(env, "SAFE_HOLD") or notify_rule.asks_for_hold(rule)
-    if holds and not has_check:
-        raise VariableError("SAFE_HOLD", " needs SAFE_VERIFY, the check that ends the hold")
+    if holds and not has_request:
+        raise VariableError("SAFE_HOLD", " needs SAFE_VERIFY, the request that ends the hold")
     return holds
 
 
@@ -280,6 +283,7 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
     rules = _parse_render_rules(env.get("SAFE_RENDER", ""), env.get("SAFE_ENV", ""))
     replaced, rules = _parse_replacement(env.get(replacement.VARIABLE, ""), rules)
     holds = _read_hold(env)
+    verify = _parse_verify(env.get("SAFE_VERIFY", ""), holds)
     return Settings(
         mode=mode,
         target=target,
@@ -293,7 +297,8 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         file_group=_parse_file_group(env.get("SAFE_FILE_GROUP", "")),
         render=rules,
         notify=_parse_notify(env.get("SAFE_NOTIFY", "")),
-        verify=_parse_verify(env.get("SAFE_VERIFY", ""), holds),
+        verify=verify if isinstance(verify, VerifyRule) else None,
+        check_container=verify.name if isinstance(verify, ContainerRule) else "",
         allow_disk=allow == ALLOW_DISK,
         max_staleness=_read_seconds(env, "SAFE_MAX_STALENESS", 0.0, 0.0),
         followed=_read_flag(env, "SAFE_SIDECAR_FOLLOWS"),

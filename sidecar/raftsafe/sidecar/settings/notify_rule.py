@@ -5,6 +5,7 @@
                  restart               for an application that reads its files once; only debounce may follow
     SAFE_VERIFY  http GET http://127.0.0.1:8080/healthz
                  optionally followed by: within=30 delay=1 timeout=5 watch=SECONDS hold=no header=NAME:VALUE
+                 container NAME        for an init container that tests the value; only watch may follow
 
 An invalid value is never repaired. It raises a ValueError of one line, which quotes only that value.
 
@@ -169,6 +170,8 @@ _VERIFY_RANGES_SECONDS: Final[Mapping[str, tuple[float, float]]] = {
     "watch": (0.0, 3600.0),
 }
 """The lowest and highest value of each SAFE_VERIFY option."""
+CONTAINER: Final = "container"
+_CONTAINER_NAME: Final = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 RECHECK_SECONDS: Final = 5.0
 """Interval between the probes of an unhealthy application. Rotations wait for it, but each probe starts a process."""
 HOLD_TIMEOUT_SECONDS: Final = 15.0
@@ -194,13 +197,24 @@ class VerifyRule(NamedTuple):
     """Seconds for which a canary watches its first pod, or None for the default. Only the store reads it."""
 
 
-def parse_verify(text: str, holds: bool = False) -> VerifyRule | None:
+class ContainerRule(NamedTuple):
+    """Names the init container that tests a value. Kubernetes runs it, and the store reads its exit code."""
+
+    name: str
+    watch: float | None = None
+
+
+def parse_verify(text: str, holds: bool = False) -> VerifyRule | ContainerRule | None:
     """Parse SAFE_VERIFY. Return None if it is empty or "none". `holds` is whether the pod does. Raises ValueError."""
     words = text.split()
     if not words or words == ["none"]:
         return None
+    if words[0] == CONTAINER:
+        return _parse_container(words[1:])
     if len(words) < 3 or words[0] != "http":
-        raise ValueError("must be 'http METHOD http://127.0.0.1:PORT/PATH' or, in the annotation, ':PORT/PATH'")
+        raise ValueError(
+            "must be 'http METHOD http://127.0.0.1:PORT/PATH', 'container NAME' or, in the annotation, ':PORT/PATH'"
+        )
     kind = words[0]
     what = words[1].upper()
     target = words[2]
@@ -217,9 +231,18 @@ def parse_verify(text: str, holds: bool = False) -> VerifyRule | None:
     return rule
 
 
+def _parse_container(words: list[str]) -> ContainerRule:
+    if not words or not re.fullmatch(_CONTAINER_NAME, words[0]):
+        raise ValueError("container must be followed by the name of an init container")
+    name, *options = words
+    if not all(option.startswith("watch=") for option in options):
+        raise ValueError("the only option of container is watch=SECONDS")
+    return ContainerRule(name, **parse_options(options, _parse_verify_option))
+
+
 def asks_for_hold(text: str) -> bool:
     """Return whether a verify rule has `hold=yes`. Raises ValueError."""
-    if parse_verify(text) is None:
+    if not isinstance(parse_verify(text), VerifyRule):
         return False
     return bool(_parse_verify_options(text.split()[3:]).get("hold"))
 

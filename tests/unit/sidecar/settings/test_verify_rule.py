@@ -4,7 +4,7 @@ import pytest
 
 from raftsafe.model.kube import short_verify
 from raftsafe.sidecar.settings import notify_rule
-from raftsafe.sidecar.settings.notify_rule import VerifyRule
+from raftsafe.sidecar.settings.notify_rule import ContainerRule, VerifyRule
 
 URL = "http://127.0.0.1:8080/healthz"
 
@@ -17,12 +17,20 @@ def test_valid_verify_rule_is_parsed():
     )
 
 
+def test_rule_can_name_an_init_container():
+    assert notify_rule.parse_verify("container check-key") == ContainerRule("check-key", None)
+    assert notify_rule.parse_verify("container check-key watch=2m") == ContainerRule("check-key", 120)
+    assert not notify_rule.asks_for_hold("container check-key")
+
+
 @pytest.mark.parametrize(
     "text",
     [
         URL, f"GET {URL}", f"signal HUP {URL}", "http GET", "http GET /healthz", "http GET http://10.0.0.1/",
         f"http TRACE {URL}", f"http GET {URL} within=0", f"http GET {URL} within=3601", f"http GET {URL} retries=3",
         f"http GET {URL} timeout=nan", f"http GET {URL} within=5 within=6", f"http GET {URL} delay=30",
+        "container", "container watch=0", "container Check", "container a b", "container a hold=yes",
+        "container a within=5", "container a watch=-1", "container a watch=1 watch=2", f"container {'a' * 64}",
     ],
 )  # fmt: skip
 def test_invalid_verify_rule_is_refused(text):
