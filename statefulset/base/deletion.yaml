@@ -1,6 +1,6 @@
 # Warns of a SafeSecret that its tool will delete and recreate, which withdraws its secret unless it is retained.
-# Also warns of a hook that its tool skips or removes. _ownership.py and _hooks.py in controller/safesecrets have the
-# same rules.
+# Also warns of a hook that its tool does not wait for, or removes. ownership.py and hooks.py in controller/safesecrets
+# have the same rules.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -17,6 +17,14 @@ spec:
         apiVersions: ["*"]
         operations: [CREATE, UPDATE]
         resources: [safesecrets]
+  variables:
+    # The copy that serves the migration of a first installation, and makes way for an ordinary SafeSecret.
+    - name: isTemporaryCopy
+      expression: >-
+        has(object.metadata.annotations)
+        && object.metadata.annotations.exists(key, key == 'helm.sh/hook' && object.metadata.annotations[key] == 'pre-install')
+        && object.metadata.annotations.exists(key,
+        key == 'helm.sh/hook-delete-policy' && object.metadata.annotations[key].contains('hook-succeeded'))
   validations:
     - expression: >-
         object.spec.deletionPolicy == 'Retain' || !has(object.metadata.annotations)
@@ -28,16 +36,14 @@ spec:
         'the SafeSecret ' + object.metadata.name + ' needs `deletionPolicy: Retain`. Its tool deletes and recreates ' +
         'it; pods then lose the secret, and generated values change. `safe doctor` prints the remedy'
     - expression: >-
-        !has(object.spec.sealed) || !has(object.metadata.annotations)
+        variables.isTemporaryCopy || !has(object.spec.sealed) || !has(object.metadata.annotations)
         || !object.metadata.annotations.exists(key,
-        key == 'helm.sh/hook' && object.metadata.annotations[key].matches('-install|-upgrade')
-        && !(object.metadata.annotations[key].contains('-upgrade') && object.metadata.annotations[key].contains('-rollback')))
+        key == 'helm.sh/hook' && object.metadata.annotations[key].matches('-install|-upgrade'))
       messageExpression: >-
-        'the SafeSecret ' + object.metadata.name + ' needs `helm.sh/hook: pre-install,pre-upgrade,pre-rollback`, or ' +
-        'pods can get a value that the release does not have. Helm does not wait for a hook, so run ' +
-        '`safe rollout status --wait` after it'
+        'the SafeSecret ' + object.metadata.name + ' is a hook. Helm does not wait for it, so a wrong value does not ' +
+        'fail the upgrade. Make it an ordinary resource, as in "A chart with a migration" of docs/git.md'
     - expression: >-
-        !has(object.metadata.annotations)
+        variables.isTemporaryCopy || !has(object.metadata.annotations)
         || object.metadata.annotations.exists(key, key == 'helm.sh/hook' && object.metadata.annotations[key].startsWith('test'))
         || !object.metadata.annotations.exists(key,
         key == 'helm.sh/hook-delete-policy' && object.metadata.annotations[key].contains('hook-succeeded')

@@ -128,15 +128,15 @@ def test_api_server_warns_of_the_objects_that_doctor_names(site, annotations, wa
     ("annotations", "count"),
     [
         ({}, 0),
-        (HOOK, 0),
-        ({"helm.sh/hook": "pre-install,pre-upgrade"}, 1),
+        (HOOK, 1),
+        ({"helm.sh/hook": "pre-install", "helm.sh/hook-delete-policy": "before-hook-creation,hook-succeeded"}, 0),
         ({"helm.sh/hook": "pre-install"}, 1),
         ({"helm.sh/hook": "pre-upgrade", "helm.sh/hook-delete-policy": "before-hook-creation,hook-succeeded"}, 2),
         ({"helm.sh/hook": "test", "helm.sh/hook-delete-policy": "hook-succeeded"}, 0),
         ({"argocd.argoproj.io/hook": "PreSync", "argocd.argoproj.io/hook-delete-policy": "HookSucceeded"}, 1),
     ],
 )
-def test_api_server_warns_of_a_hook_that_its_tool_skips_or_removes(site, annotations, count):
+def test_api_server_warns_of_a_hook_that_its_tool_does_not_wait_for_or_removes(site, annotations, count):
     def manifest(annotations):
         spec = {"sealed": {"key": "safe1.AAAA"}, "deletionPolicy": "Retain"}
         metadata = {"name": "db", "annotations": annotations}
@@ -163,7 +163,7 @@ def test_doctor_names_a_hook_until_its_remedy_has_made_the_upgrade_safe(team):
         assert "it is a Helm hook" in " ".join(team.run(command, check=False).stdout.split())
     team.declare(HOOK, deletionPolicy="Retain")
     team.run(re.search(r"`(kubectl patch .*?)`", " ".join(team.run(check, check=False).stdout.split()))[1])
-    assert "SafeSecret" not in team.run(check, check=False).stdout
+    assert "Retain" not in team.run(check, check=False).stdout
     team.run("$HELM4 upgrade web ./two")
     team.catch_up()
     assert pod.seen == [("one", key), ("two", key)]

@@ -173,15 +173,13 @@ def test_an_undone_canary_does_not_make_equal_copies_differ(plane, tmp_path):
     assert "helm upgrade" in release.changes_nothing()
 
 
-def test_a_move_leads_to_always_canary_and_still_compares_the_copies_then(plane, tmp_path):
+def test_a_move_compares_the_copies_of_a_secret_that_requires_a_canary(plane, tmp_path):
     release = Release(plane, tmp_path)
-    release.set_values(podAnnotations={"raftsafe.io/verify": "http GET http://127.0.0.1:8080/ hold=yes"})
-    remedy = f"safe patch {release.name} --always-canary"
-    assert remedy in release.move()
-    release.run(remedy)
-    release.run(f"printf {NEW_PASSWORD} | safe patch {release.name} --field password {LATER}")
+    release.move()
+    release.run(f"safe patch {release.name} --always-canary")
+    release.run(f"printf {NEW_PASSWORD} | safe patch {release.name} --field password --canary {LATER}")
     release.run(f"safe rollout undo {release.name}")
-    assert remedy not in release.changes_nothing()
+    assert "helm upgrade" in release.changes_nothing()
 
 
 def test_a_stale_value_is_never_imported(plane, tmp_path):

@@ -66,7 +66,7 @@ def _belongs_to(release: Release, secret: Mapping[str, Any]) -> bool:
 
 
 def _only_ends_undo(prediction: AppliedSecret) -> bool:
-    """With `always_canary`, applying the stored values writes a version if that ends the report of an undo.
+    """If a secret requires a canary, applying the stored values writes a version if that ends the report of an undo.
 
     During a canary, the values from before it have nothing to try either, but then some pods have others.
     """

@@ -21,12 +21,10 @@ from raftsafe.cli.moves.release import Release
 from raftsafe.cli.moves.request import Request
 from raftsafe.cli.moves.secrets import Copies, keep_if_dropped
 from raftsafe.cli.moves.values_file import ValuesFile, nested
-from raftsafe.client.advice import unused_holds
 from raftsafe.client.errors import UNAVAILABLE, ClientError, conflict, usage
 from raftsafe.control.injector import pods, tools
 from raftsafe.control.injector.entrypoint import Entrypoint
 from raftsafe.model import shell
-from raftsafe.model.kube.pods import template_holds
 from raftsafe.terminal import output
 from raftsafe.version import DOCS
 
@@ -70,8 +68,6 @@ class Move:
         for name in self.names:
             writes = "still writes" if plan.result.secret(name) else "does not write"
             output.say(f"the chart {writes} the Secret {name}")
-        for secret in self.secrets:
-            _warn_of_unused_hold(secret, plan.result)
         output.say(f"next: {self.helm.next_step(plan.result)}")
         if is_repeated:
             for secret in self.secrets:
@@ -256,19 +252,6 @@ def _any_replaces(name: str, workloads: Collection[Workload]) -> bool:
 def _accounts_that_need(name: str, release: Release) -> set[str]:
     """A shared setting also annotates pods that do not refer to the Secret. Their service accounts get no grant."""
     return {each.account for each in release.workloads if name in each.referenced and name in each.replaced}
-
-
-def _warn_of_unused_hold(secret: Copies, release: Release) -> None:
-    if secret.stored and secret.stored.always_canary:
-        return
-    titles = []
-    for workload in release.workloads:
-        holds = template_holds(workload.source.template or {}, "")
-        if holds and secret.name in workload.referenced:
-            titles.append(workload.source.title)
-    if titles:
-        problem = f"a write of {secret.name} without a canary would reach {output.few(titles, 5)} unchecked"
-        output.note(f"warning: {problem}, despite the hold; {unused_holds.remedy(secret.name)}")
 
 
 def _require_entrypoints(plan: Plan, failures: Mapping[str, Sequence[str]]) -> None:

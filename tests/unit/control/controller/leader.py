@@ -41,8 +41,8 @@ class Leader:
     def settle(self, verdict=None, name="shop/db"):
         self._commit(commands.Settle, name, index=self._index(name), verdict=verdict or Passed(PROOFS))
 
-    def undo(self, pod, detail):
-        verdict = Undone(Cause.CHECK_FAILED, pod, detail)
+    def undo(self, pod, detail, cause=Cause.CHECK_FAILED):
+        verdict = Undone(cause, pod, detail)
         version = self._server.node.store.get("shop/db").version
         self._commit(commands.Undo, "shop/db", if_version=version, why=f"{pod}: {detail}", verdict=verdict)
 

@@ -1,13 +1,41 @@
-"""Writes the status field by which the CRD keeps `alwaysCanary` from a safe-control that would ignore it. Pure.
+"""Decides whether a spec's values get a canary, and keeps `alwaysCanary` from an older safe-control. Pure.
 
-A safe-control before 0.11.0 never writes the field, and would give the values of such a spec to all pods untried. So
-base/crd.yaml refuses the key while the field is absent, and lets the spec count as stored only while the field is true.
+A safe-control before 0.11.0 never writes the status field `hasAlwaysCanary`, and would give the values of such a spec
+to all pods untried. So base/crd.yaml refuses the key while the field is absent, and lets the spec count as stored only
+while the field is true.
 """
 
 from collections.abc import Mapping
 from typing import Any, Final
 
+from msgspec import UNSET, UnsetType
+
+from raftsafe.model.api.answers import Secret
+
 _FIELD: Final = "hasAlwaysCanary"
+
+
+def has_canary(spec: Mapping[str, Any], stored: Secret | None) -> bool:
+    """Return whether the spec's values are written with a canary.
+
+    The store refuses to add one for safe-control, whose status must follow the outcome.
+    """
+    if spec.get("canary"):
+        return True
+    if stored is None:  # a first version is never tried
+        return False
+    return bool(spec.get("alwaysCanary", stored.always_canary or stored.verified))
+
+
+def setting(spec: Mapping[str, Any], stored: Secret | None) -> bool | UnsetType | None:
+    """Return the `always_canary` to write.
+
+    `safe seal` prints a whole manifest, so the key is easily forgotten, and its absence must never cost a canary. It
+    leaves a stored true alone, and clears a stored false.
+    """
+    if "alwaysCanary" in spec:
+        return bool(spec["alwaysCanary"])
+    return None if stored is not None and stored.always_canary is False else UNSET
 
 
 def with_note(status: Mapping[str, Any]) -> dict[str, Any]:

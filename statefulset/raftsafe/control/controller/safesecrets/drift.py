@@ -4,9 +4,7 @@ from typing import Final
 
 from raftsafe.control.controller.safesecrets import reconcile
 from raftsafe.control.controller.safesecrets.reconcile import Resource
-from raftsafe.model import durations
 from raftsafe.model.api.answers import Secret
-from raftsafe.model.attributes import NONE
 from raftsafe.terminal import output
 
 _MAX_NAMED: Final = 5
@@ -40,12 +38,12 @@ def _describe(resource: Resource, stored: Secret | None, with_fields: bool) -> s
     """List how the stored secret differs from the spec. Values are sealed, so only the caller knows `with_fields`."""
     if stored is None or stored.deleted:
         return "the deletion"
-    declared = durations.spelled_like(reconcile.declared_secret(resource), stored)
+    declared = reconcile.declared_over(resource, stored)
     wanted = set(stored.grants if declared.grants is None else declared.grants)
     grants = {"the revocation from": wanted - set(stored.grants), "the grant to": set(stored.grants) - wanted}
     changes = [f"{what} {output.few(sorted(names), _MAX_NAMED)}" for what, names in grants.items() if names]
     if with_fields and stored.version != (resource.get("status") or {}).get("version"):
         changes.append("fields that differ from its own")
-    if stored.over(NONE) != declared.over(stored.over(NONE)):
+    if not reconcile.has_settings(stored, declared):
         changes.append("the changed settings")
     return " and ".join(changes)

@@ -162,23 +162,8 @@ def decide(resource: Resource, stored: Secret | None, marks: Marks = None, match
         return None
     if version := _unrecorded_failed_version(resource, stored, marks):
         return RecordFailedCanary(version)
-    # Keep the store's spelling of an equal duration, so that 720h does not count as a change of 30d.
-    body = durations.spelled_like(declared_secret(resource), stored or NONE)
-    body = structs.replace(body, canary=_has_canary(resource, stored))
+    body = declared_over(resource, stored)
     return None if _is_in_sync(resource, stored, body) else Apply(_without_redundant_clears(body, stored))
-
-
-def _has_canary(resource: Resource, stored: Secret | None) -> bool:
-    """Return whether the spec's values are written with a canary.
-
-    The store refuses to add one for safe-control, whose status must follow the outcome.
-    """
-    spec = resource["spec"]
-    if spec.get("canary"):
-        return True
-    if stored is None:  # a first version is never tried
-        return False
-    return bool(spec.get("alwaysCanary", stored.always_canary))
 
 
 def _without_redundant_clears(body: Declared, stored: Secret | None) -> Declared:
@@ -258,18 +243,34 @@ def needs_undelete(resource: Resource, stored: Secret | None, now: str) -> bool:
 
 def _is_in_sync(resource: Resource, stored: Secret | None, body: Declared) -> bool:
     """Return whether the store has what the spec declares, and the status says so of this generation and version."""
+    if stored is None or stored.deleted:
+        return False
     status = resource.get("status") or {}
     return (
-        stored is not None
-        and not stored.deleted
-        and is_stored(resource)
+        is_stored(resource)
         and not status.get(TRIED_GENERATION)
         and status.get("sealedHash") == sealed_hash(resource)
         and status.get("version") == stored.version
         and (body.grants is None or set(stored.grants) == set(body.grants))
-        # Applying the spec's attributes to the stored ones would change nothing.
-        and stored.over(NONE) == body.over(stored.over(NONE))
+        and has_settings(stored, body)
     )
+
+
+def has_settings(stored: Secret, body: Declared) -> bool:
+    """Return whether applying the attributes of `body` to the stored ones would change nothing that matters."""
+    if body.always_canary is False and not stored.tries_changes:
+        # A store below level 17 does not keep false. It is written again once it makes a difference.
+        body = structs.replace(body, always_canary=UNSET)
+    return stored.over(NONE) == body.over(stored.over(NONE))
+
+
+def declared_over(resource: Resource, stored: Secret | None) -> Declared:
+    """Return the request that makes `stored` what the spec declares. Raises InvalidSpec."""
+    spec = resource["spec"]
+    # Keep the store's spelling of an equal duration, so that 720h does not count as a change of 30d.
+    body = durations.spelled_like(declared_secret(resource), stored or NONE)
+    setting = always_canary.setting(spec, stored)
+    return structs.replace(body, always_canary=setting, canary=always_canary.has_canary(spec, stored))
 
 
 def declared_secret(resource: Resource) -> Declared:
@@ -312,7 +313,8 @@ def pending_status(resource: Resource, stored: Secret | None) -> dict[str, Any] 
 
     Return None if no canary can start, or if the put is already recorded as pending.
     """
-    if not _has_canary(resource, stored) or stored is None or version_before_pending_put(resource) is not None:
+    has_canary = always_canary.has_canary(resource["spec"], stored)
+    if not has_canary or stored is None or version_before_pending_put(resource) is not None:
         return None
     status = dict(resource.get("status") or {})
     # If the values are unchanged, as when only grants are edited, the version on trial is this spec's too. Record the
@@ -347,7 +349,7 @@ def applied_status(resource: Resource, version: int, now: str, stored: Secret | 
     same_trial = tried_by_earlier_spec or tried_by_earlier_resource
     # A rotation created this version.
     rotated = "generate" in resource["spec"] and version_before_pending_put(resource) == version
-    if (rotated or not _has_canary(resource, stored)) and not same_trial:
+    if (rotated or not always_canary.has_canary(resource["spec"], stored)) and not same_trial:
         return stored_status(resource, version, now) | recorded
     status = with_ready_condition(resource, None, TRYING, f"version {version} is in a canary", now)
     return status | recorded | {TRIED_GENERATION: resource["metadata"]["generation"], "delivered": ""}
@@ -432,8 +434,7 @@ def camel_case(code: str) -> str:
 
 def waiting_status(resource: Resource, now: str) -> dict[str, Any]:
     """Return the status of a spec that the store takes only after the canary of a rotation. Nothing has failed."""
-    follow = f"`safe rollout status {name_of(resource)} --wait` follows it"
-    message = f"the spec is written when the canary of the secret's rotation has ended; {follow}"
+    message = "the spec is written when the canary of the secret's rotation has ended"
     return _as_unwritten(resource, with_ready_condition(resource, None, WAITS, message, now))
 
 

@@ -103,6 +103,7 @@ class SecretReconciler:
         """Reconcile one SafeSecret. Return the seconds until its next reconciliation, or None if it no longer exists.
         Errors from the API server propagate.
         """
+        has_had_conflict = False
         for _ in range(MAX_STEPS):
             resource = self._api.get(path_of(name))
             if resource is None:
@@ -136,6 +137,10 @@ class SecretReconciler:
                 self._write_status(resource, stalled.updated(status, is_final=True))
                 return RESYNC_SECONDS
             except ClientError as error:
+                # The secret may have become verified since it was read. A failure in the status would end a deployment.
+                if error.code == "conflict" and not has_had_conflict:
+                    has_had_conflict = True
+                    continue
                 return self._report_store_error(resource, error, stored)
         # The steps of this call are used up, so continue soon.
         return POLL_SECONDS
@@ -195,7 +200,6 @@ class SecretReconciler:
                 log.info("%s is at version %d in the store", name, version)
                 self._warn_of_write(resource, ownership.warnings(resource))
                 self._warn_of_write(resource, self._write_events.about_history(write, answer))
-                self._warn_of_write(resource, self._write_events.about_holds(write, answer))
                 self._warn_of_write(resource, self._write_events.about_pods(write, answer))
 
     def _undelete(self, name: str) -> None:

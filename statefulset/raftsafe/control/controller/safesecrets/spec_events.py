@@ -34,7 +34,7 @@ def warnings(resource: Resource, stored: Secret | None) -> dict[str, str]:
     spec = resource["spec"]
     notes = resource["status"]
     found = {}
-    is_required = stored is not None and stored.always_canary
+    is_required = stored is not None and stored.tries_changes
     if notes.get(_HAS_CANARY) and not spec.get("canary") and not is_required:
         found["CanaryRemoved"] = (
             "`canary: true` was removed from the spec, so new values reach all pods at once; "

@@ -69,9 +69,9 @@ def trial_status(
     outcome = f"version {version} was replaced or deleted during its canary"
     if own_canary is not None and own_canary.state == "undone":
         outcome = describe_canary(own_canary, namespace, verdict=verdict)
-    return with_ready_condition(
-        resource, False, UNDONE, f"{outcome}; it is not written again until the spec changes", now
-    )
+    # A right value that was undone with its partner needs a new spec too.
+    retry = "it is not written again until the spec changes, so to retry a value, seal it again"
+    return with_ready_condition(resource, False, UNDONE, f"{outcome}; {retry}", now)
 
 
 def _mark(version: int, stored: Secret, marks: Marks) -> str | None:
@@ -98,4 +98,4 @@ def _describe_running(resource: Resource, canary: Canary) -> str:
     if canary.behind:
         return f"{progress}; it goes on by itself when that one has ended; to go back: `safe rollout undo {name}`"
     tools = "a canary can outlast the timeout of Helm or Flux, so set that to 15m"
-    return f"{progress}; `safe rollout status {name} --wait` follows it; {tools}"
+    return f"{progress}; {tools}"

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Any, Final
 
-from raftsafe.client.advice import field_notes, note, unrequested, unused_holds, workload_notes, write_notes
+from raftsafe.client.advice import field_notes, note, unrequested, workload_notes, write_notes
 from raftsafe.client.advice.note import Note
 from raftsafe.client.advice.write import Write
 from raftsafe.client.errors import ClientError
@@ -94,18 +94,6 @@ class WriteEvents:
             log.warning("cannot read the history of %s for the warnings about a write: %s", write.name, error.message)
             return {}
         return note.by_reason(field_notes.about_regenerated(write, answer, versions))
-
-    def about_holds(self, write: Write, answer: AppliedSecret) -> dict[str, str]:
-        if not unused_holds.may_bypass_hold(write, answer):
-            return {}
-        try:
-            pods = self._store.rollout(write.name).counted
-        except ClientError as error:  # the write has succeeded
-            log.warning("cannot list the pods of %s for the warnings about a write: %s", write.name, error.message)
-            return {}
-        namespace = write.name.partition("/")[0]
-        own_pods = [pod for pod in pods if pod.namespace == namespace]
-        return note.by_reason(unused_holds.about_bypassed_hold(write, own_pods))
 
     def about_pods(self, write: Write, answer: AppliedSecret) -> dict[str, str]:
         if answer.result == "unchanged" or not (write.grants or write.may_be_missed(answer)):

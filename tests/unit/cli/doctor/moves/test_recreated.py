@@ -60,11 +60,12 @@ def test_safesecret_that_takes_a_secret_over_is_led_to_retain(policy, objects, s
     assert (IN_GIT in problems(declared({}, policy), objects, secrets)) == warns
 
 
-@pytest.mark.parametrize(("events", "warns"), [("pre-upgrade", True), ("pre-upgrade,pre-rollback", False)])
-def test_hook_that_a_rollback_skips_is_named(events, warns):
+@pytest.mark.parametrize(("events", "warns"), [("pre-install,pre-upgrade,pre-rollback", True), ("pre-install", False)])
+def test_hook_is_named_unless_it_is_the_copy_for_a_first_installation(events, warns):
     spec = {"sealed": {"password": "safe1.AAAA"}, "deletionPolicy": "Retain"}
-    text = document("SafeSecret", "db", spec, namespace="shop", annotations={"helm.sh/hook": events})
-    assert ("pre-rollback" in problems(text)) == warns
+    annotations = {"helm.sh/hook": events, "helm.sh/hook-delete-policy": "hook-succeeded"}
+    text = document("SafeSecret", "db", spec, namespace="shop", annotations=annotations)
+    assert ("ordinary resource" in problems(text)) == warns
 
 
 def test_file_with_only_a_safesecret_passes():

@@ -4,7 +4,7 @@ import pytest
 
 from raftsafe.cli.commands.seal import manifest
 from raftsafe.cli.sealing import seal
-from raftsafe.control.controller.safesecrets import reconcile
+from raftsafe.control.controller.safesecrets import always_canary
 from raftsafe.control.controller.safesecrets.secrets import SecretReconciler
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import in_cluster
@@ -69,18 +69,8 @@ def test_removing_canary_is_no_warning_while_the_secret_requires_one(deploy, api
     assert "CanaryRemoved" not in reasons_of_events(api)
 
 
-def test_value_that_bypasses_a_hold_gets_an_event(deploy, api, server):
-    deploy(b"one", grants=["web"])
-    server.node.sidecars.add("web-1", {"shop/db": 1}, namespace="shop", serviceaccount="web", holds=True)
-    deploy(b"two", alwaysCanary=False)
-    deploy(b"two")
-    assert "HoldBypassed" not in reasons_of_events(api)
-    deploy(b"three")
-    assert "HoldBypassed" in reasons_of_events(api)
-
-
 def test_older_controller_is_refused(deploy, server, monkeypatch):
-    monkeypatch.setattr(reconcile, "_has_canary", lambda resource, _stored: bool(resource["spec"].get("canary")))
+    monkeypatch.setattr(always_canary, "has_canary", lambda spec, _stored: bool(spec.get("canary")))
     assert deploy(b"wrong") == "Invalid"
     assert server.node.store.get("shop/db").version == 1
 

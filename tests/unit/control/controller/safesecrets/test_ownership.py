@@ -250,14 +250,14 @@ def test_takeover_warns_unless_the_secret_is_retained(git, exists, policy, warns
 @pytest.mark.parametrize(
     ("annotations", "remedy"),
     [
-        ({"helm.sh/hook": "pre-install,pre-upgrade"}, "pre-rollback"),
-        ({"helm.sh/hook": "pre-install"}, "pre-upgrade"),
+        ({"helm.sh/hook": "pre-install,pre-upgrade,pre-rollback"}, "ordinary resource"),
+        ({"helm.sh/hook": "pre-install"}, "ordinary resource"),
         ({"helm.sh/hook": "pre-upgrade,pre-rollback", "helm.sh/hook-delete-policy": "hook-succeeded"}, "remove hook-"),
-        ({"helm.sh/hook": "pre-install,pre-upgrade,pre-rollback"}, None),
+        ({"helm.sh/hook": "pre-install", "helm.sh/hook-delete-policy": "before-hook-creation,hook-succeeded"}, None),
         ({"helm.sh/hook": "test", "helm.sh/hook-delete-policy": "hook-succeeded"}, None),
     ],
 )
-def test_hook_that_helm_skips_or_removes_gets_an_event(git, annotations, remedy):
+def test_hook_that_helm_does_not_wait_for_or_removes_gets_an_event(git, annotations, remedy):
     git.declare(policy="Retain")
     git.cluster.patch(KEY, {"metadata": {"annotations": annotations}})
     git.reconcile()

@@ -13,7 +13,7 @@ from raftsafe.control.controller.store import Store
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import in_cluster
 from raftsafe.model.attributes import KEPT
-from raftsafe.model.canaries import Evidence, Gap, Step, Waiver, Way
+from raftsafe.model.canaries import Cause, Evidence, Gap, Step, Waiver, Way
 from raftsafe.node.kube.reviews import User
 from raftsafe.node.store import commands
 from raftsafe.node.store.command_bytes import encode
@@ -73,6 +73,14 @@ def test_status_names_the_workloads_of_its_namespace_that_do_not_try_the_value(l
     assert passed.startswith("True Stored") and look() == passed
     for warning in (running.partition("; warning: ")[2], passed.partition("; warning: ")[2]):
         assert "shop/api" in warning and "another namespace" in warning and "bank" not in warning
+
+
+def test_value_that_falls_with_another_secret_names_it_and_is_stalled(look: Any, leader: Any, api: Any) -> None:
+    leader.undo("", "shop/user", Cause.PARTNER)
+    said = look()
+    assert said.startswith("False CanaryUndone") and "shop/user" in said and "seal it again" in said
+    assert [each["type"] for each in api.cluster.read(*KEY)["status"]["conditions"]] == ["Ready", "Stalled"]
+    assert look(b"two").startswith("Unknown Canary")
 
 
 def test_blocked_canary_is_in_progress_and_names_the_obstacle_and_the_way_out(look: Any, leader: Any, api: Any) -> None:
