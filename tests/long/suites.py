@@ -30,7 +30,6 @@ SUITES: Final = (
     Suite("shop", installers=(LAB,)),
     Suite("e2e-on-oldest", "--only main", (LAB,), environment="e2e", kubernetes=OLDEST_KUBERNETES),
     Suite("shop-on-oldest", "", (LAB,), environment="shop", kubernetes=OLDEST_KUBERNETES),
-    Suite("shop-without-hold", "--hold no", (LAB,), environment="shop"),
     *(Suite(name, installers=(LAB,)) for name in ("charts", "twins", "healing", "machines", "combined", "release")),
     Suite("integrations", "-m nightly", (LAB, INTEGRATIONS, "tests/process/integrations/install-older-databases")),
     Suite("years", installers=(LAB, "tests/process/years/install")),

@@ -1,7 +1,7 @@
 """Runs the shop's tests side by side, and prints the failed requests, the failed jobs and the seconds of each run.
 
-Other arguments go to pytest: `-k` selects tests, `-s` shows each command as it runs, and `--hold no` runs the
-comparison without a hold. If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used.
+Other arguments go to pytest: `-k` selects tests, `-s` shows each command as it runs, and `-n` sets how many tests run
+at once. If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used.
 Otherwise, a lab is started and removed. Exit code 3: this host cannot run the lab.
 """
 
@@ -15,10 +15,10 @@ from typing import Final
 from ...lab import host
 from ..applications.__main__ import prepare
 from ..applications.load import say
-from .servers import HERE, SERVERS, load_jobs_image
+from .servers import HERE, SERVERS, load_shop_image
 
-TESTS_PER_CPU: Final = 4
-"""With more at once, pods start so slowly that a right key misses Helm's timeout."""
+TESTS_PER_CPU: Final = 2.5
+"""Tests mostly wait. With many more at once, probes time out, and right keys are undone."""
 # Each running test has a process, so these skip the imports of the outer conftest.py files and of other plugins.
 PYTEST: Final = (
     *("env", "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1", sys.executable, "-m", "pytest", str(HERE), f"--confcutdir={HERE}"),
@@ -37,15 +37,17 @@ def main() -> int:
     if not host.HELM[4].exists():
         raise host.UnavailableError("the shop needs Helm 4 (`tests/lab/install-helm`)")
     selected = selected_tests(arguments)
-    workers = min(len(selected), TESTS_PER_CPU * len(os.sched_getaffinity(0)))
+    workers = min(len(selected), int(TESTS_PER_CPU * len(os.sched_getaffinity(0))))
     with contextlib.ExitStack() as closing:
         store = prepare(closing)
-        load_jobs_image(store.lab)
+        load_shop_image(store.lab)
         for server in SERVERS:
             if any(server.name in test for test in selected):
                 say(f"building and loading {server.image}")
                 server.load_image(store.lab)
-        tests = subprocess.run([*PYTEST, f"--numprocesses={workers}", *arguments], check=False)
+        # A worker that reserved several tests would still run them when the others have ended.
+        scheduling = (f"--numprocesses={workers}", "--maxschedchunk=1")
+        tests = subprocess.run([*PYTEST, *scheduling, *arguments], check=False)
     return int(tests.returncode != 0)  # pytest has a code 3 too
 
 

@@ -1,4 +1,4 @@
-"""The fixtures `shop` and `hold`, and the figures at the end of the output."""
+"""The fixture `shop`, and the figures at the end of the output."""
 
 import contextlib
 from collections.abc import Generator, Iterator
@@ -11,21 +11,6 @@ from ...lab.lab import Lab
 from ..healing.store import Store
 from .environment import Environment
 from .shop import Shop
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--hold", choices=["yes", "no"], default="yes", help="no: check without a hold, for comparison")
-
-
-@pytest.fixture
-def hold(pytestconfig: pytest.Config) -> bool:
-    return pytestconfig.getoption("hold") == "yes"
-
-
-@pytest.fixture
-def only_with_hold(hold: bool) -> None:
-    if not hold:
-        pytest.skip("this test has no comparison without a hold")
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""A namespace with a web application and one secret, and the measurement of what its customers see."""
+"""A namespace with an application and one secret, and the measurement of what its customers see."""
 
 import contextlib
 import functools
@@ -7,19 +7,17 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 
 from ... import waiting
-from ..applications.load import REQUEST_PAUSE_SECONDS
 from ..applications.pods import Pods
 from ..healing.store import Store
-from .pipeline import ROLES, Pipeline, Step
+from .pipeline import ROLES, Pipeline
 from .traffic import OK, Traffic, failures_among
 
 PASSED: Final = 0
 UNDONE: Final = 1
-NOT_FINISHED: Final = 3
-"""The exit codes of `safe rollout status`."""
+"""The exit codes of a command that follows a canary."""
 
 until = functools.partial(waiting.until, seconds=600, pause=0.5)
 """A condition that starts a process needs a longer pause."""
@@ -57,6 +55,8 @@ class Environment:
         self.ci = ci
         self.namespace = namespace
         self.secret = f"{namespace}/{secret_name}"
+        self.other_secrets: list[str] = []
+        """Those that a test adds. They are purged too."""
         self.pods = Pods(store.lab, namespace, secret_name, selector="app in (web, worker)")
         self.traffic = Traffic(store.lab)
         self.runs: list[Run] = []
@@ -76,7 +76,8 @@ class Environment:
         # A SafeSecret that still exists would write the secret again.
         self.kubectl("delete", "deployments,safesecrets", "--all", "--wait=false")
         self.kubectl("delete", "namespace", self.namespace, "--wait=false")
-        self.store.safe("purge", self.secret, "--yes")
+        for secret in (self.secret, *self.other_secrets):
+            self.store.safe("purge", secret, "--yes")
 
     def kubectl(self, *arguments: str) -> str:
         """Run kubectl as the cluster's admin. What the team does goes through `ci`."""
@@ -86,21 +87,19 @@ class Environment:
         """Return the IP address of the Service `web`."""
         return self.kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}")
 
-    def send_requests(self, path: str = "/checkout", pause_seconds: float = REQUEST_PAUSE_SECONDS) -> None:
+    def send_requests(self) -> None:
         """Send requests through the Service `web`, from its first success until the test ends."""
         address = self.address()
-        until(lambda: self.traffic.request(address, path) == OK, "the Service responds")
-        self._closing.enter_context(self.traffic.flowing(address, path, pause_seconds))
+        until(lambda: self.traffic.request(address, "/checkout") == OK, "the Service responds")
+        self._closing.enter_context(self.traffic.flowing(address, "/checkout"))
 
     def jobs(self) -> list[bool]:
         """Return whether each background job so far succeeded."""
         return []
 
-    def follow(self) -> Step:
-        return self.ci.run(f"safe rollout status {self.secret} --wait")
-
-    def is_rolling_out(self) -> bool:
-        return self.ci.run(f"safe rollout status {self.secret}").code == NOT_FINISHED
+    def stored(self) -> Any:
+        """Return what the store says of the secret."""
+        return self.store.ask("get", self.secret, "--timeout", "60")
 
     def seconds_until_undo(self, version: int) -> float:
         """Return the time from this version's write to that of the next, which for an undone version is its undo."""
@@ -122,7 +121,7 @@ class Environment:
             run.seconds = run.seconds or time.monotonic() - began
             run.load = os.getloadavg()[1]
             run.jobs = self.jobs()[first_job:]
-            answers = self.traffic.answers(since=first_request)
+            answers = self.traffic.answers(since=first_request) if self.traffic.requests else []
             run.requests = len(answers)
             run.failures = failures_among(answers)
             self.ci.log(str(run))

@@ -27,6 +27,11 @@ class Call:
     seconds: float
 
 
+def without_random_end(key: str) -> str:
+    """A key that the store generates is KEY_RANDOM, which counts as KEY. So a test knows it before the rotation."""
+    return key.partition("_")[0]
+
+
 class Provider(ThreadingHTTPServer):
     """It takes ten seconds for the first call with each key, and up to ten seconds for one later call in twenty."""
 
@@ -49,7 +54,7 @@ class Provider(ThreadingHTTPServer):
 
     @contextlib.contextmanager
     def failing(self, share: float) -> Iterator[None]:
-        """Close this share of the connections without a response during the block."""
+        """During the block, give no response to this share of the calls, nor to the first call with each key."""
         self._failing_share = share
         try:
             yield
@@ -68,7 +73,7 @@ class Provider(ThreadingHTTPServer):
 
             seconds = 0.0
             status = HTTPStatus.OK if self.accounts.get(key) == namespace else HTTPStatus.UNAUTHORIZED
-            if dice.random() < self._failing_share:
+            if dice.random() < self._failing_share or (is_new_key and self._failing_share):
                 status = None
             elif is_new_key or self.is_always_slow:
                 seconds = SLOWEST_SECONDS
@@ -85,7 +90,7 @@ class _Payment(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         _, namespace, workload = self.path.split("/")
-        call = self.server.decide(namespace, workload, self.headers["X-Key"])
+        call = self.server.decide(namespace, workload, without_random_end(self.headers["X-Key"]))
         if call.status is None:
             return
         time.sleep(call.seconds)

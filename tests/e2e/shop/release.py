@@ -4,31 +4,30 @@ import enum
 import itertools
 import secrets
 from collections import Counter
+from concurrent.futures import Future
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
 
 import yaml
 
-from ..applications.pods import Pod
-from ..applications.starts import Starts
+from ..applications.pods import Pod, is_ready
+from ..applications.starts import Start, Starts
 from ..healing.store import Store
+from . import recipe
 from .environment import Environment, until
-from .pipeline import Pipeline
-from .provider import Call, Provider
+from .pipeline import Pipeline, Step
+from .provider import Call, Provider, without_random_end
 
 SECRET: Final = "payments"
-WEB_REPLICAS: Final = {"staging": 1, "production": 3}
 DEPLOYMENTS: Final = ("web", "worker")
-INJECTED: Final = {"raftsafe.io/inject": "true", "raftsafe.io/replace-secrets": SECRET, "raftsafe.io/notify": "restart"}
-SHORT_FORM: Final = ":8080/checkout"
-WITHOUT_HOLD: Final = (
-    "http GET http://127.0.0.1:8080/checkout header=Host:shop.example header=X-Forwarded-Proto:https"
-    " within=60 timeout=15"
-)
-"""Without a hold, `within` must cover the warm-up and a slow call."""
-HELM_TIMEOUT: Final = "--timeout 15m"
-"""What docs/git.md recommends."""
+INJECTED: Final = {"raftsafe.io/inject": "true", "raftsafe.io/replace-secrets": SECRET}
+RESTARTED: Final = INJECTED | {"raftsafe.io/notify": "restart"}
+"""The annotations of a pod without `verify`."""
+VERIFY: Final = "raftsafe.io/verify"
+CHECK: Final = ":8080/checkout"
+QUICK_CHECK: Final = f"{CHECK} watch=0"
+"""For the tests that are not about the watch."""
 
 
 class Source(enum.StrEnum):
@@ -36,15 +35,9 @@ class Source(enum.StrEnum):
 
     PUT = "put"
     SAFESECRET = "safesecret"
+    """The chart has the SafeSecret of docs/git.md."""
     KUBERNETES = "kubernetes"
     """The chart's own Secret. The pods have no annotations, as before `safe move`."""
-
-
-def verify(*, hold: bool, options: str = "") -> str:
-    """Return a value for the annotation raftsafe.io/verify. The options are those of the short form."""
-    if not hold:
-        return WITHOUT_HOLD
-    return f"{SHORT_FORM} {options}".strip()
 
 
 class Release(Environment):
@@ -55,8 +48,10 @@ class Release(Environment):
         self.name = file.stem
         self.account = f"{namespace}/shop"
         self.values: dict[str, Any] = {
-            "web": {"replicas": WEB_REPLICAS.get(self.name, 1)},
-            "worker": {"replicas": 2},
+            "web": {"replicas": 1},
+            "worker": {"replicas": 1},
+            "podAnnotations": INJECTED | {VERIFY: QUICK_CHECK},
+            "existingSecret": SECRET,
         }
         """`upgrade` writes them to NAME.yaml."""
         self._provider = provider
@@ -64,49 +59,101 @@ class Release(Environment):
         self._starts = starts
         self._key_numbers = itertools.count(1)
         self.first_key = self.right_key()
+        self.key = self.first_key
+        """The last key that has reached all pods."""
 
     # -- keys --
 
     def right_key(self) -> str:
         """Return a new key, which the provider accepts from this environment only."""
-        key = f"{self.name}-right-{next(self._key_numbers)}"
+        key = self._new_key("right")
         self._provider.accounts[key] = self.namespace
         return key
 
     def wrong_key(self) -> str:
-        return f"{self.name}-wrong-{next(self._key_numbers)}"
+        return self._new_key("wrong")
+
+    def _new_key(self, kind: str) -> str:
+        """Both halves are new, because a test keeps them in two secrets."""
+        number = next(self._key_numbers)
+        return f"{self.name}{number}-{kind}{number}"
 
     # -- what the team does --
 
-    def configure(self, source: Source, verify: str = "") -> None:
-        """Provide the first key, and set the values for it. `verify` is the annotation of all workloads."""
-        if source == Source.KUBERNETES:
-            self.values["apiKey"] = self.first_key
-            return
-        self.values["existingSecret"] = SECRET
-        self.values["podAnnotations"] = dict(INJECTED)
-        if verify == WITHOUT_HOLD:
-            self.values["web"]["checkWithoutHold"] = verify
-        elif verify:
-            self.values["podAnnotations"]["raftsafe.io/verify"] = verify
-        if source == Source.PUT:
-            self.put(self.first_key, f"--for {self.account}")
-        else:
-            self.seal(self.first_key)
+    def set_check(self, check: str) -> None:
+        self.values["podAnnotations"][VERIFY] = check
 
-    def put(self, key: str, options: str = "--canary") -> str:
-        return self.ci.must(f"safe put {self.secret} {options}", stdin=key)
+    def keep_only_worker(self) -> None:
+        """Make it a chart with only a worker, which is protected as docs/canary.md says."""
+        self.values["web"]["replicas"] = 0
+        self.values["worker"]["checksKey"] = True
+        self.values["migration"] = {"enabled": False}
+        self.values["report"] = {"enabled": False}
+        self.set_check("container check-key watch=0")
 
-    def seal(self, key: str, options: str = "--canary") -> str:
-        """Make this the key of the chart's SafeSecret at the next upgrade. Return what `safe seal` printed."""
-        manifest = self.ci.must(f"safe seal {self.secret} --for {self.account} {options}", stdin=key)
-        self.values["safeSecret"] = yaml.safe_load(manifest)["spec"]
-        return manifest
+    @property
+    def has_web(self) -> bool:
+        return bool(self.values["web"]["replicas"])
 
-    def upgrade(self, options: str = f"--wait --rollback-on-failure {HELM_TIMEOUT}") -> str:
+    def provide_first_key(self, source: Source) -> None:
+        match source:
+            case Source.KUBERNETES:
+                self.values |= {"apiKey": self.first_key, "existingSecret": "", "podAnnotations": {}}
+            case Source.PUT:
+                self.ci.must(f"safe put {self.secret} --for {self.account}", stdin=self.first_key)
+            case Source.SAFESECRET:
+                self.add_safesecret(SECRET)
+                self.seal(self.first_key)
+
+    def add_safesecret(self, name: str) -> None:
+        migration = self.values.setdefault("migration", {})
+        migration["preInstall"] = True
+        template = recipe.template(name, has_migration=migration.get("enabled", True))
+        (self._file.parent / f"chart/templates/safesecret-{name}.yaml").write_text(template)
+
+    def install(self, source: Source = Source.PUT) -> None:
+        self.provide_first_key(source)
+        self.start()
+
+    def start(self) -> None:
+        """Deploy the chart for the first time, and start the requests."""
+        self.ci.must(self.upgrade())
+        self.wait_until_all_have(self.key)
+        if self.has_web:
+            self.send_requests()
+
+    def start_put(self, key: str, options: str = "") -> Future[Step]:
+        return self.ci.start(f"safe put {self.secret} {options}", stdin=key)
+
+    def put(self, key: str, options: str = "") -> Step:
+        return self.start_put(key, options).result()
+
+    def seal(self, value: str, field: str = "value", name: str = SECRET) -> None:
+        """Make this the value of a field in one of the chart's SafeSecrets, at the next upgrade."""
+        manifest = self.ci.must(f"safe seal {self.namespace}/{name} --field {field}", stdin=value)
+        sealed = self.values.setdefault("sealed", {}).setdefault(name, {})
+        sealed |= yaml.safe_load(manifest)["spec"]["sealed"]
+
+    def upgrade(self, options: str = recipe.HELM_OPTIONS) -> str:
         """Write the values to their file, and return the command that deploys them."""
         self._file.write_text(yaml.safe_dump(self.values))
         return f"helm upgrade --install shop ./chart -n {self.namespace} -f {self._file.name} {options}"
+
+    def deploy(self) -> Step:
+        """Run the whole pipeline of docs/git.md."""
+        return self.ci.run(self.upgrade())
+
+    def scale_up(self, workload: str) -> None:
+        """Add a replica, and wait until it is Ready with the key that the other pods have."""
+
+        def ready() -> set[str]:
+            return {pod["metadata"]["uid"] for pod in self.pods_with(self.key, workload) if is_ready(pod)}
+
+        before = ready()
+        self.values[workload]["replicas"] += 1
+        replicas = self.values[workload]["replicas"]
+        self.ci.must(f"kubectl -n {self.namespace} scale deployment/{workload} --replicas {replicas}")
+        until(lambda: ready() - before, f"the new pod of {workload} is Ready", seconds=180)
 
     def run_report(self) -> None:
         """Start the CronJob's Job now, and wait until its process has reported its key."""
@@ -120,9 +167,12 @@ class Release(Environment):
 
     # -- what the processes saw --
 
+    def _all_starts(self) -> list[Start]:
+        return [start._replace(value=without_random_end(start.value)) for start in self._starts.all()]
+
     def reach(self, key: str) -> Counter[str]:
         """Count, for each workload, the pods in which a process has ever started with this key."""
-        return Counter(start.workload for start in set(self._starts.all()) if start.value == key)
+        return Counter(start.workload for start in set(self._all_starts()) if start.value == key)
 
     def calls_with(self, key: str) -> list[Call]:
         return [call for call in self._provider.calls if call.key == key]
@@ -130,15 +180,15 @@ class Release(Environment):
     def jobs(self) -> list[bool]:
         """A job is a call to the provider by a worker, the report or the migration."""
         own_calls = [call for call in self._provider.calls if call.namespace == self.namespace]
-        return [call.status == HTTPStatus.OK for call in own_calls if call.workload != "web"]
+        return [call.status == HTTPStatus.OK for call in own_calls if call.workload not in ("web", "check")]
 
     def keys_seen(self, uids: set[str] | None = None) -> set[str]:
         """Return the keys with which processes have started, in all pods or in those with these UIDs."""
-        return {start.value for start in self._starts.all() if uids is None or start.uid in uids}
+        return {start.value for start in self._all_starts() if uids is None or start.uid in uids}
 
     def pods_with(self, key: str, workload: str = "web") -> list[Pod]:
         """Return a Deployment's existing pods whose process has this key."""
-        keys = self._starts.latest()
+        keys = {start.uid: start.value for start in self._all_starts()}
         pods = [pod for pod in self.pods.existing if pod["metadata"]["labels"]["app"] == workload]
         return [pod for pod in pods if keys.get(pod["metadata"]["uid"]) == key]
 

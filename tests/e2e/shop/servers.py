@@ -1,4 +1,4 @@
-"""The shop's images, and the web servers that can take the place of its Django."""
+"""The shop's images, and the web servers that can take the place of the one in shop.c."""
 
 import hashlib
 import tempfile
@@ -10,16 +10,18 @@ from typing import Any, Final
 from ...lab import images
 from ...lab.lab import Lab
 from ..applications.runtimes import NODEJS
+from ..applications.workloads import IMAGE as EXAMPLES_IMAGE
+from .traffic import FROM_INGRESS
 
 HERE: Final = Path(__file__).parent
-JOBS_CODE: Final = (HERE / "jobs.c").read_text()
-JOBS_IMAGE: Final = f"localhost/raftsafe-lab/shop:{hashlib.sha256(JOBS_CODE.encode()).hexdigest()[:12]}"
+SHOP_CODE: Final = (HERE / "shop.c").read_text()
+SHOP_IMAGE: Final = f"localhost/raftsafe-lab/shop:{hashlib.sha256(SHOP_CODE.encode()).hexdigest()[:12]}"
 
 
-def load_jobs_image(lab: Lab) -> None:
-    if not lab.has_image(JOBS_IMAGE):
+def load_shop_image(lab: Lab) -> None:
+    if not lab.has_image(SHOP_IMAGE):
         with tempfile.TemporaryDirectory(prefix="raftsafe-shop-") as folder:
-            lab.load(images.static(Path(folder, "shop.tar"), JOBS_IMAGE, "shop", JOBS_CODE))
+            lab.load(images.static(Path(folder, "shop.tar"), SHOP_IMAGE, "shop", SHOP_CODE))
 
 
 @dataclass(frozen=True)
@@ -27,7 +29,6 @@ class Server:
     name: str
     """Also that of the folder with its Dockerfile."""
     command: tuple[str, ...]
-    check_options: str = ""
     build: Callable[[Path, str], str] = images.from_dockerfile
     """Takes the folder and the image's name, and returns the image's ID."""
 
@@ -38,7 +39,7 @@ class Server:
     @property
     def values(self) -> dict[str, Any]:
         """What differs from the chart's `web`."""
-        return {"image": self.image, "command": list(self.command), "probeHeaders": []}
+        return {"image": self.image, "command": list(self.command)}
 
     def load_image(self, lab: Lab) -> None:
         image_id = self.build(HERE / self.name, self.image)
@@ -48,9 +49,17 @@ class Server:
 
 
 NEXTJS: Final = Server("nextjs", ("node", "server.js"), build=NODEJS.build_on)
-RAILS: Final = Server(
-    "rails",
-    ("puma", "--port=8080", "--threads=1:32", "/code/config.ru"),
-    check_options="header=X-Forwarded-Proto:https",
-)
+RAILS: Final = Server("rails", ("puma", "--port=8080", "--threads=1:32", "/code/config.ru"))
 SERVERS: Final = (NEXTJS, RAILS)
+
+DJANGO: Final = {
+    "image": EXAMPLES_IMAGE,
+    # Each request that waits for the provider needs a thread.
+    "command": [
+        *("gunicorn", "--no-control-socket", "--bind=:8080", "--threads=64", "--timeout=120"),
+        *("--chdir=/django", "shop:application"),
+    ],
+    "warmUpSeconds": 20,
+    "probeHeaders": [{"name": name, "value": value} for name, value in FROM_INGRESS.items()],
+}
+"""The chart's `web` for chart/files/shop.py."""

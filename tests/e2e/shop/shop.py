@@ -1,32 +1,31 @@
 """One team's shop: a folder with the chart, a pipeline, a provider, and a namespace for each environment.
 
 release.py       one environment's Helm release: its values, its keys, and what its processes saw
-environment.py   a namespace with any web application: its pods, its requests and its measured runs
+environment.py   its namespace: its pods, its requests and its measured runs
+recipe.py        the SafeSecret and the Helm command of docs/git.md
 pipeline.py      runs shell commands as the CI service account
 provider.py      accepts or rejects keys, sometimes slowly, and records its calls
 traffic.py       sends requests, and counts the failures
-sharing.py       lets the tests share two CPUs and one store
+sharing.py       lets the tests share one store
 outcomes.py      what is expected after a wrong and after a right key
 servers.py       the images, and the web servers in nextjs/ and rails/
-chart/, jobs.c   the application, whose web server is chart/files/shop.py
+chart/, shop.c   the application, which has another web server in chart/files/shop.py
 """
 
 import contextlib
 import secrets
 import shutil
 from pathlib import Path
-from typing import Any
 
 import yaml
 
-from ..applications.load import REQUEST_PAUSE_SECONDS
 from ..applications.starts import Starts
 from ..healing.store import Store
-from . import provider, sharing
-from .environment import Environment, until
+from . import provider
+from .environment import Environment
 from .pipeline import Pipeline
-from .release import Release, Source
-from .servers import HERE, JOBS_IMAGE
+from .release import Release
+from .servers import HERE, SHOP_IMAGE
 
 
 class Shop:
@@ -53,69 +52,21 @@ class Shop:
         shutil.copytree(HERE / "chart", self.folder / "chart")
         file = self.folder / "chart" / "values.yaml"
         values = yaml.safe_load(file.read_text())
-        values["image"] = JOBS_IMAGE
+        values["image"] = SHOP_IMAGE
         values["provider"] = {"host": self.provider.host, "port": self.provider.port}
         values["starts"] = str(self._starts)
         file.write_text(yaml.safe_dump(values))
 
-    def environment(self, name: str, secret_name: str) -> Environment:
-        """Create an empty namespace for another application."""
-        environment = Environment(self.store, self.ci, f"{self.name}-{name}", secret_name)
-        self._create(environment)
-        return environment
-
-    def release(self, name: str) -> Release:
-        """Create the empty namespace of a release, for a test that deploys in its own way."""
+    def release(self, name: str = "staging") -> Release:
+        """Create the empty namespace of a release. Change its values, and then install it."""
         namespace = f"{self.name}-{name}"
         starts = Starts(self._starts / namespace)
         starts.folder.mkdir(parents=True)
         file = self.folder / f"{name}.yaml"
         release = Release(self.store, self.ci, namespace, provider=self.provider, file=file, starts=starts)
-        self._create(release)
+        self._closing.enter_context(release.created())
+        self.environments.append(release)
         return release
-
-    def _create(self, environment: Environment) -> None:
-        self._closing.enter_context(environment.created())
-        self.environments.append(environment)
-
-    def install(
-        self,
-        name: str,
-        source: Source = Source.PUT,
-        verify: str = "",
-        *,
-        web: dict[str, Any] | None = None,
-        at_once: bool = False,
-    ) -> Release:
-        """Create and deploy `staging` or `production`. `web` has values for the chart's web server."""
-        release = self.release(name)
-        release.values["web"] |= web or {}
-        self.deploy(release, source, verify, at_once=at_once)
-        return release
-
-    def deploy(
-        self,
-        release: Release,
-        source: Source = Source.PUT,
-        verify: str = "",
-        *,
-        at_once: bool = False,
-        pause_seconds: float = REQUEST_PAUSE_SECONDS,
-    ) -> None:
-        """Install a release with Helm and its first key, and start its requests.
-
-        `at_once` skips the queue of installations, for a test that others wait for.
-        """
-        with contextlib.ExitStack() as turn:
-            if not at_once:
-                turn.enter_context(sharing.turn_to_install(self.lab))
-            release.configure(source, verify)
-            helm = self.ci.start(release.upgrade())
-            # The warm-up takes no CPU time, so the next installation can begin.
-            until(lambda: helm.done() or release.have_all_started(release.first_key), "all pods start")
-        assert helm.result().code == 0, helm.result().stderr
-        release.wait_until_all_have(release.first_key)
-        release.send_requests(pause_seconds=pause_seconds)
 
     def kill_store_node(self, name: str) -> None:
         """Send SIGKILL, so that a leader cannot hand over. Call it within `sharing.disturbed_store`."""

@@ -1,6 +1,6 @@
 """Staging and production move to the store from one folder, and neither's move changes what the other runs with."""
 
-from .environment import PASSED
+from .outcomes import assert_passed
 from .release import Release, Source
 from .shop import Shop
 
@@ -14,8 +14,7 @@ def move(release: Release, options: str = "") -> str:
 
 def change_key(release: Release) -> str:
     key = release.right_key()
-    release.put(key, options="")
-    assert release.follow().code == PASSED
+    assert_passed(release.put(key))
     release.wait_until_all_have(key)
     return key
 
@@ -32,9 +31,10 @@ def assert_upgrade_gives_all(release: Release, upgrade: str, key: str) -> None:
 
 
 def test_staging_moves_back_and_every_process_keeps_its_own_current_key(shop: Shop) -> None:
-    # No pod is held here, and a warm-up would only prolong each of the six rolling updates.
-    staging = shop.install("staging", Source.KUBERNETES, web={"warmUpSeconds": 0})
-    production = shop.install("production", Source.KUBERNETES, web={"warmUpSeconds": 0})
+    staging = shop.release("staging")
+    production = shop.release("production")
+    staging.install(Source.KUBERNETES)
+    production.install(Source.KUBERNETES)
     shop.ci.bind(staging.namespace, "raftsafe-revealer")
     staging.values["existingSecret"] = "payments"  # production's chart goes on writing its first key
 

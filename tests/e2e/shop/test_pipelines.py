@@ -1,118 +1,122 @@
-"""The guides' pipelines are green for a right key and red for a wrong one, and a revert brings the first key back.
-
-With a put, only the check uses the key: no pod has `verify`, and the worker has no port.
-"""
+"""The guides' other pipelines: a pause for a script in docs/canary.md, and Kustomize overlays in docs/git.md."""
 
 import re
-from collections.abc import Callable
-from dataclasses import dataclass
+from pathlib import Path
 
-import pytest
+import yaml
 
 from ...checkout import ROOT
-from . import from_git
-from .environment import PASSED, UNDONE
+from .environment import UNDONE
+from .outcomes import assert_nothing_failed, assert_passed, delivered
 from .pipeline import Step
-from .release import Release
-from .servers import HERE
+from .release import RESTARTED, Release
 from .shop import Shop
 
-CHECK = "docs/examples/smoke-test"
+SCRIPT = "docs/examples/smoke-test"
 
 
 def guide_commands(release: Release) -> tuple[str, str]:
-    """Return the put of the pipeline in docs/canary.md, which here takes the key as its input, and the rest.
-
-    The script of the check is the shop's own.
-    """
+    """Return the put of the pipeline in docs/canary.md, which here takes the key as its input, and the rest."""
     blocks = re.findall(r"^```sh\n(.*?)^```", (ROOT / "docs/canary.md").read_text("utf-8"), re.MULTILINE | re.DOTALL)
     (script,) = (block for block in blocks if block.startswith("version="))
-    script = script.replace("example/payments", release.secret).replace(CHECK, str(HERE / "smoke-test"))
+    script = script.replace("example/payments", release.secret).replace(SCRIPT, str(ROOT / SCRIPT))
     script = script.replace(" &&\n", "\n")  # the job's shell stops at a failure, and tests put steps between the lines
     put, _, rest = script.partition("\n")
     return f"API_KEY=$(cat)\n{put}", rest
 
 
-def put_and_check(release: Release, key: str) -> Step:
-    put, rest = guide_commands(release)
-    return release.ci.run(f"{put}\n{rest}", stdin=key)
+def put_paused(release: Release, key: str) -> int:
+    put, _ = guide_commands(release)
+    return int(release.ci.must(f'{put}\necho "$version"', stdin=key))
 
 
-def put_deploy_and_check(release: Release, key: str) -> Step:
-    """The deployment removes the first pod, and the check does not wait for its end."""
-    put, rest = guide_commands(release)
-    version = release.ci.must(f'{put}\necho "$version"', stdin=key).strip()
-    release.wait_until_tried(key)
-    release.values["build"] = int(version)
-    release.ci.must(release.upgrade(options=""))
+def check(release: Release, version: int) -> Step:
+    _, rest = guide_commands(release)
     return release.ci.run(f"version={version}\n{rest}")
 
 
-def two_racing_jobs(release: Release, key: str) -> Step:
-    """The job with this key replaces the right key of another job, which must then fail."""
-    put, rest = guide_commands(release)
-    lost = release.ci.must(f'{put}\necho "$version"', stdin=release.right_key()).strip()
-    won = release.ci.must(f'{put}\necho "$version"', stdin=key).strip()
-    assert release.ci.run(f"version={lost}\n{rest}").code == 1
-    return release.ci.run(f"version={won}\n{rest}")
+def test_pause_for_a_script(shop: Shop):
+    """Only the script uses the key, because no pod has `verify`. So the first pod fails requests with a wrong key."""
+    release = shop.release()
+    release.values["podAnnotations"] = RESTARTED
+    release.install()
+
+    wrong = release.wrong_key()
+    with release.measured("a wrong key"):
+        assert check(release, put_paused(release, wrong)).code == UNDONE
+        release.wait_until_all_have(release.key)
+    assert release.reach(wrong) == {"web": 1}
+
+    wrong = release.wrong_key()
+    with release.measured("a wrong key, and a deployment that removes the first pod"):
+        version = put_paused(release, wrong)
+        release.wait_until_tried(wrong)
+        release.values["build"] = 2
+        shop.ci.must(release.upgrade(options=""))
+        assert check(release, version).code == UNDONE
+        release.wait_until_all_have(release.key)
+    assert set(release.reach(wrong)) == {"web"}
+    assert release.reach(wrong)["web"] <= 2
+
+    right = release.right_key()
+    with release.measured("a right key that replaces another job's"):
+        replaced = put_paused(release, release.right_key())
+        version = put_paused(release, right)
+        assert check(release, replaced).code == UNDONE
+        assert_passed(check(release, version))
+        release.wait_until_all_have(right)
 
 
-def revert_put(release: Release) -> None:
-    """Put the first key again. Its canary would only repeat that of the right key, so it is promoted after its check."""
-    put, rest = guide_commands(release)
-    check, _, wait = rest.partition("\n")
-    checked = release.ci.must(f'{put}\n{check}\necho "$version"', stdin=release.first_key)
-    if "is resumed" in checked:
-        release.ci.must(f"safe rollout promote {release.secret}")
-    release.ci.must(f"version={checked.splitlines()[-1]}\n{wait}")
+def sealed_manifest(release: Release, key: str) -> str:
+    return release.ci.must(f"safe seal {release.secret} --for shop", stdin=key)
 
 
-def production(shop: Shop) -> Release:
-    return shop.install("production")
+def write_base(folder: Path, staging: Release) -> None:
+    """The base has staging's SafeSecret."""
+    values = yaml.safe_dump(staging.values)
+    folder.mkdir()
+    (folder / "shop.yaml").write_text(staging.ci.must("helm template shop ./chart --no-hooks -f -", stdin=values))
+    (folder / "key.yaml").write_text(sealed_manifest(staging, staging.key))
+    (folder / "kustomization.yaml").write_text("resources: [key.yaml, shop.yaml]")
 
 
-def staging(shop: Shop) -> Release:
-    return shop.install("staging")
+def write_overlay(folder: Path, release: Release, key: str) -> None:
+    """An overlay replaces only the namespace and the sealed value."""
+    sealed = yaml.safe_load(sealed_manifest(release, key))["spec"]["sealed"]
+    patch = yaml.safe_dump([{"op": "replace", "path": "/spec/sealed", "value": sealed}])
+    kustomization = {
+        "namespace": release.namespace,
+        "resources": ["../base"],
+        "patches": [{"target": {"kind": "SafeSecret"}, "patch": patch}],
+    }
+    folder.mkdir(exist_ok=True)
+    (folder / "kustomization.yaml").write_text(yaml.safe_dump(kustomization))
 
 
-@dataclass(frozen=True)
-class Way:
-    """How a team changes its key."""
-
-    install: Callable[[Shop], Release]
-    change: Callable[[Release, str], Step]
-    revert: Callable[[Release], None]
+def apply_overlay(release: Release, overlay: str) -> Step:
+    """Unlike Helm, kubectl does not wait for a SafeSecret."""
+    return release.ci.run(f"kubectl apply -k {overlay}\nsafe rollout status {release.secret} --wait")
 
 
-OVERLAYS = from_git.Overlays()
-WAYS = {
-    "put-check": Way(staging, put_and_check, revert_put),
-    "put-deploy-check": Way(production, put_deploy_and_check, revert_put),
-    "racing-jobs": Way(production, two_racing_jobs, revert_put),
-    "safesecret-helm": Way(from_git.install_chart, from_git.upgrade_chart, from_git.roll_back_chart),
-    "safesecret-overlays": Way(OVERLAYS.install, OVERLAYS.change, OVERLAYS.revert),
-}
+def test_overlays_keep_environments_apart(shop: Shop):
+    staging = shop.release("staging")
+    production = shop.release("production")
+    write_base(shop.folder / "base", staging)
+    for release in (staging, production):
+        write_overlay(shop.folder / release.name, release, release.key)
+        shop.ci.must(f"kubectl apply -k {release.name}")
+        release.wait_until_all_have(release.key)
+        release.send_requests()
+    shop.ci.must("cp -r production first-commit")
 
+    key = production.right_key()
+    write_overlay(shop.folder / "production", production, key)
+    with delivered(production, key):
+        assert_passed(apply_overlay(production, "production"))
+    with delivered(production, production.first_key, "its revert"):
+        assert_passed(apply_overlay(production, "first-commit"))
 
-@pytest.mark.parametrize("is_right", [False, True], ids=["wrong", "right"])
-@pytest.mark.parametrize("way", WAYS.values(), ids=WAYS)
-def test_pipeline(shop: Shop, way: Way, is_right: bool):
-    release = way.install(shop)
-    key = release.right_key() if is_right else release.wrong_key()
-
-    with release.measured("the pipeline") as run:
-        pipeline = way.change(release, key)
-        run.remark = f"it reached {dict(release.reach(key))}"
-    if is_right:
-        assert pipeline.code == PASSED
-        release.wait_until_all_have(key)
-    else:
-        assert pipeline.code == UNDONE
-        release.wait_until_all_have(release.first_key)
-        assert set(release.reach(key)) == {"web"}
-        builds = 2 if "build" in release.values else 1
-        assert release.reach(key)["web"] <= builds
-
-    with release.measured("its revert"):
-        way.revert(release)
-        release.wait_until_all_have(release.first_key)
+    assert staging.keys_seen() == {staging.first_key}
+    assert_nothing_failed(staging)
+    # With a grant, staging's pods would have the value in a file, even if no process used it.
+    assert production.stored()["grants"] == [production.account]

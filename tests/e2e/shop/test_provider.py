@@ -1,63 +1,29 @@
 """A right key passes although the provider is slow, or fails some calls."""
 
-import contextlib
-from concurrent.futures import ThreadPoolExecutor
-
-import pytest
-
-from . import sharing
-from .environment import PASSED
-from .outcomes import assert_all_have, assert_nothing_failed
+from .outcomes import assert_passed, delivered
 from .provider import SLOWEST_SECONDS
-from .release import Release, verify
+from .release import CHECK
 from .shop import Shop
 from .traffic import PROVIDER_DOWN
 
-pytestmark = pytest.mark.usefixtures("only_with_hold")
 
+def test_slow_and_failing_provider(shop: Shop):
+    release = shop.release()
+    # During the watch, an old pod repeats its check, and a failed call must not count against the key.
+    release.set_check(f"{CHECK} watch=20")
+    release.install()
 
-def test_every_call_takes_ten_seconds(shop: Shop):
-    release = shop.install("staging", verify=verify(hold=True))
     key = release.right_key()
     shop.provider.is_always_slow = True
-
-    with release.measured("a right key"):
-        release.put(key)
-        assert release.follow().code == PASSED
-
-    assert_all_have(release, key)
-    assert_nothing_failed(release)
+    with delivered(release, key, "every call takes ten seconds"):
+        assert_passed(release.put(key))
     assert {call.seconds for call in release.calls_with(key)} == {SLOWEST_SECONDS}
+    shop.provider.is_always_slow = False
 
-
-def install_small(shop: Shop, number: int) -> Release:
-    """One worker and one request a second, so that ten releases fit on two CPUs. Every other one has two web servers."""
-    release = shop.release(f"team{number}")
-    release.values["web"]["replicas"] = 1 + number % 2
-    release.values["worker"]["replicas"] = 1
-    shop.deploy(release, verify=verify(hold=True), pause_seconds=1)
-    return release
-
-
-def change_key(release: Release, key: str) -> int:
-    with release.measured(f"the right key of {release.name}"):
-        release.put(key)
-        return release.follow().code
-
-
-def test_ten_keys_while_one_call_in_five_fails(shop: Shop):
-    with ThreadPoolExecutor(10) as teams, contextlib.ExitStack() as failing:
-        releases = list(teams.map(lambda number: install_small(shop, number), range(10)))
-        keys = [release.right_key() for release in releases]
-        failing.enter_context(sharing.calm_store(shop.lab))
-        failing.enter_context(shop.provider.failing(1 / 5))
-        codes = list(teams.map(change_key, releases, keys))
-
-    assert codes == [PASSED] * 10
-    first_calls = []
-    for release, key in zip(releases, keys, strict=True):
+    for key in (release.right_key(), release.right_key()):
+        with shop.provider.failing(1 / 5), release.measured("one call in five fails"):
+            assert_passed(release.put(key))
         release.wait_until_all_have(key)
-        assert set(release.traffic.failures()) == {PROVIDER_DOWN}
-        first_calls.append(release.calls_with(key)[0])
-    assert {call.workload for call in first_calls} == {"web"}
-    assert any(call.status is None for call in first_calls), "the provider failed no held pod's call"
+        first_call = release.calls_with(key)[0]
+        assert (first_call.workload, first_call.status) == ("web", None)
+    assert set(release.traffic.failures()) == {PROVIDER_DOWN}

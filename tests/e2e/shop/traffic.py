@@ -41,11 +41,11 @@ class Traffic:
     def request(self, address: str, path: str, headers: Mapping[str, str] = FROM_INGRESS) -> str:
         return self._machine.submit(_answer, address, path, headers).result()
 
-    def flowing(self, address: str, path: str, pause_seconds: float) -> contextlib.AbstractContextManager[None]:
+    def flowing(self, address: str, path: str) -> contextlib.AbstractContextManager[None]:
         def send() -> None:
             self.requests.append(self._machine.submit(_answer, address, path, FROM_INGRESS))
 
-        return repeating(send, pause_seconds)
+        return repeating(send, REQUEST_PAUSE_SECONDS)
 
     def answers(self, since: int = 0) -> list[str]:
         """Wait for the answers to all requests so far, from the one with this index."""

@@ -1,4 +1,4 @@
-# The image of all workloads but the web server.
+# The image of shop.c.
 image: ""
 # Another build replaces all pods, as a new image would.
 build: 1
@@ -10,29 +10,33 @@ starts: ""
 field: value
 apiKey: ""
 existingSecret: ""
-# The spec of a SafeSecret of the same name.
-safeSecret: {}
+# The Secret with the end of the key, if `payments` has only its beginning.
+secondSecret: ""
 
-# For all four workloads.
+# For each workload that has no `annotations` of its own.
 podAnnotations: {}
 
+# A workload without replicas is left out.
 web:
   replicas: 1
   strategy: {}
-  image: localhost/raftsafe/examples:1
-  # Each request that waits for the provider needs a thread.
-  command: [gunicorn, --no-control-socket, --bind=:8080, --threads=64, --timeout=120, --chdir=/django, "shop:application"]
-  warmUpSeconds: 20
-  probeHeaders:
-    - {name: Host, value: shop.example}
-    - {name: X-Forwarded-Proto, value: https}
-  # Only for `--hold no`. A check without a hold needs the long form, which no other workload could pass.
-  checkWithoutHold: ""
+  # Another server than that of shop.c.
+  image: ""
+  command: []
+  declaresPort: true
+  warmUpSeconds: 2
+  probeHeaders: []
 worker:
-  replicas: 2
+  replicas: 1
+  # Adds the init container `check-key`.
+  checksKey: false
+ledger:
+  replicas: 0
 migration:
+  enabled: true
   # It then has its own service account, and the key must exist before the chart's ordinary objects.
   preInstall: false
 report:
+  enabled: true
   # Tests start this Job when they need it, because a pod a minute in every shop would take too much CPU time.
   schedule: "0 3 29 2 *"

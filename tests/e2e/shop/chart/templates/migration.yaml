@@ -1,3 +1,4 @@
+{{- if .Values.migration.enabled }}
 {{- $account := "shop" }}
 {{- if .Values.migration.preInstall }}
 {{- $account = "migration" }}
@@ -20,3 +21,4 @@ metadata:
 spec:
   backoffLimit: 0
   template: {{- include "shop.pod" (dict "Values" .Values "name" "migration" "mode" "once" "account" $account) | nindent 4 }}
+{{- end }}

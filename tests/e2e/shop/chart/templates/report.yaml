@@ -1,3 +1,4 @@
+{{- if .Values.report.enabled }}
 apiVersion: batch/v1
 kind: CronJob
 metadata: {name: report}
@@ -7,3 +8,4 @@ spec:
     spec:
       backoffLimit: 0
       template: {{- include "shop.pod" (dict "Values" .Values "name" "report" "mode" "once") | nindent 8 }}
+{{- end }}

@@ -1,3 +1,4 @@
+{{- if .Values.web.replicas }}
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web}
@@ -22,3 +23,4 @@ kind: ConfigMap
 metadata: {name: django}
 data:
   shop.py: {{ .Files.Get "files/shop.py" | toJson }}
+{{- end }}
