@@ -47,7 +47,6 @@ def moved(replicas: int, build: str, reports: starts.Starts, verify_options: str
     annotations = {
         "raftsafe.io/inject": "true",
         "raftsafe.io/replace-secrets": SECRET,
-        "raftsafe.io/notify": "restart",
         "raftsafe.io/verify": f":{PORT}{CHECKED_PATH} {verify_options}".strip(),
     }
     return _deployment(replicas, _container(build), reports, annotations)

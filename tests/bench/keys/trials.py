@@ -166,7 +166,7 @@ class Canary(Trial):
         return f"{self.namespace}/{SECRET}"
 
     def _manifests(self, key: Key, build: str) -> list[Document]:
-        options = ("--field", manifests.FIELD, "--for", "default", "--always-canary", "--timeout", "120")
+        options = ("--field", manifests.FIELD, "--for", "default", "--timeout", "120")
         sealed = self.store.safe("seal", self._secret, *options, stdin=key)
         if sealed.returncode:
             raise LabError(f"safe seal: {sealed.stderr}")
