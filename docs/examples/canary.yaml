@@ -21,7 +21,6 @@ spec:
       annotations:
         raftsafe.io/inject: "true"
         raftsafe.io/replace-secrets: payments
-        raftsafe.io/notify: restart
         raftsafe.io/verify: ":8080/checkout"
     spec:
       serviceAccountName: web

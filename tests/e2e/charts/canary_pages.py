@@ -95,7 +95,7 @@ class Reader:
             get(pod["status"]["podIP"], PORT, "/checkout", timeout_seconds=self.namespace.patience_seconds)
         return pods
 
-    def try_wrong_key(self, put: Step, status: Step) -> None:
+    def try_wrong_key(self, put: Step) -> None:
         """One pod starts with the key, and never becomes Ready. All old pods stay Ready throughout."""
         before, seen = self.pods(), set[str]()
         always_ready = set(before)
@@ -108,8 +108,8 @@ class Reader:
             always_ready.intersection_update(name for name, pod in pods.items() if is_ready(pod))
 
         with repeating(look, 1):
-            require("despite its hold" not in self.type(put), "the put says that the sample can fail requests")
-            printed = self.type(status)
+            printed = self.type(put)
+            require("despite its hold" not in printed, "the put says that the sample can fail requests")
             (first,) = set(re.findall(r"was undone: [\w-]+/([\w-]+) never became Ready", printed))
             self.namespace.wait("the pod with the wrong key is gone", lambda: first not in self.pods(), pause=1)
             after = self.wait_for_replicas()
@@ -138,15 +138,18 @@ def readme(namespace: Namespace) -> None:
 def canary_guide(namespace: Namespace) -> None:
     """A wrong key reaches one pod, and a right one all, after which the old one can be revoked."""
     require((host.ROOT / CHECK).read_text("utf-8").splitlines()[-1] in GUIDE.read_text("utf-8"), "the check differs")
-    wrong, undone, right, passed, history, worker, paused, resumed = steps(GUIDE)
+    wrong, right, history, worker, wrong_for_worker, paused, resumed = steps(GUIDE)
     with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
         reader = Reader(namespace, Path(folder))
         reader.deploy(GUIDE)
-        reader.try_wrong_key(wrong, undone)
+        reader.try_wrong_key(wrong)
         reader.type(right)
-        reader.type(passed)
         reader.wait_for_replicas()
         namespace.wait("the old key can be revoked", lambda: reader.type(history), pause=5)
         reader.type(worker)
+        # The worker's check fails at once, and the web server's only after 30 s.
+        blame = f"was undone: {namespace.name}/worker-"
+        require(blame in reader.type(wrong_for_worker), "the worker's init container has not undone the key")
+        reader.wait_for_replicas()
         reader.type(paused)
         reader.type(resumed)
