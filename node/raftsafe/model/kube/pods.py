@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from raftsafe.model.kube import short_verify
 from raftsafe.model.kube.lenient import convert
 from raftsafe.model.kube.pod import AnyPod, Container, Probe, decode
-from raftsafe.sidecar.settings import render_rules, replacement
+from raftsafe.sidecar.settings import render_rules, replacement, route
 from raftsafe.sidecar.settings.replacement import Replacement
 from raftsafe.sidecar.wire import names
 
@@ -108,22 +108,27 @@ def variables(pod: AnyPod, store: str) -> frozenset[str]:
     return frozenset(word if "/" in word else f"{pod.metadata.namespace}/{word}" for word in words)
 
 
+def _checking_sidecars(pod: AnyPod, store: str) -> Iterator[dict[str, str]]:
+    """Yield the variables of each long-running sidecar with a check. An optional check may never ask anything."""
+    for mode, env in _sidecars(pod, store):
+        if mode == "run" and _first_word(env.get("SAFE_VERIFY", "")) != "none" and not _is_optional(env):
+            yield env
+
+
+def _is_optional(env: Mapping[str, str]) -> bool:
+    with contextlib.suppress(ValueError):
+        return route.parse(env.get(route.VARIABLE, ""), "").is_optional
+    return False
+
+
 def verifies(pod: AnyPod, store: str) -> bool:
-    """Return whether a long-running sidecar checks the health of the pod's application."""
-    return any(
-        mode == "run" and _first_word(env.get("SAFE_VERIFY", "")) != "none" for mode, env in _sidecars(pod, store)
-    )
+    """Return whether a long-running sidecar is sure to check the health of the pod's application."""
+    return any(_checking_sidecars(pod, store))
 
 
 def holds(pod: AnyPod, store: str) -> bool:
-    """Return whether the pod has `hold=yes`. Only its sidecar's report shows whether the image supports that."""
-    return any(mode == "run" and env.get("SAFE_HOLD") == "true" for mode, env in _sidecars(pod, store))
-
-
-def template_holds(template: Mapping[str, Any], store: str) -> bool:
-    """Return whether the pods of a template would have `hold=yes`, in their own sidecar or an injected one."""
-    pod = decode(template)
-    return holds(pod, store) or short_verify.asks_for_hold(pod)
+    """Return whether such a check has `hold=yes`. Only the sidecar's report shows whether its image supports that."""
+    return any(env.get("SAFE_HOLD") == "true" for env in _checking_sidecars(pod, store))
 
 
 def notify_kind(pod: AnyPod, store: str) -> str:

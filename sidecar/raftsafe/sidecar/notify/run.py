@@ -79,6 +79,10 @@ class Notifier:
         self._attempt: asyncio.Task[Outcome] | None = None
         """The task of the latest attempt."""
         self._may_check_health = True
+        self._index = 0
+        """The log index of the files."""
+        self._optional_port_timer: asyncio.TimerHandle | None = None
+        """The timer for the next look for the port of an optional check."""
 
     def allow_health_checks(self, is_allowed: bool) -> None:
         """Hold back or resume the health checks. A check makes an applier put its files into effect for all pods."""
@@ -95,10 +99,13 @@ class Notifier:
         """Schedule what follows a write at this log index: a notification if `notify`, and a health check if
         `changed`.
         """
+        self._index = index
         self.follow_up.on_files_written(time.monotonic(), self._chance(), index, changed, notify)
         self._schedule_attempt()
         if self._next_check is None:
             self._next_check = asyncio.get_running_loop().call_later(0, self._check_application)
+            if self._route.is_optional:
+                self._watch_optional_port(waited_seconds=0.0)
 
     def adopt_health_check(self, outcome: Outcome) -> None:
         """Take the check that has just ended a hold as the one that is due. A provider may refuse a second call."""
@@ -108,7 +115,8 @@ class Notifier:
 
     def cancel(self) -> None:
         """Cancel all timers before the process exits. An attempt in progress is abandoned, and its process killed."""
-        for handle in (self._timer, self._report_timer, self._next_check, self._port_timer, self._attempt):
+        timers = (self._timer, self._report_timer, self._next_check, self._port_timer, self._optional_port_timer)
+        for handle in (*timers, self._attempt):
             if handle is not None:
                 handle.cancel()
 
@@ -192,6 +200,16 @@ class Notifier:
         elif was_closed:
             self.follow_up.on_port_opened(time.monotonic())
             self._schedule_attempt()
+
+    def _watch_optional_port(self, waited_seconds: float) -> None:
+        """Begin the health checks again once the application listens, because those before it asked nothing."""
+        assert self._verify is not None
+        if not check(self._verify).is_running:
+            pause = seconds_until_check(waited_seconds, cpu_seconds=0.0)
+            loop = asyncio.get_running_loop()
+            self._optional_port_timer = loop.call_later(pause, self._watch_optional_port, waited_seconds + pause)
+        elif waited_seconds:
+            self.on_files_written(self._index, changed=True, notify=False)
 
     def _finish_attempt(self, outcome: Outcome) -> None:
         """Record the result of an attempt, report it if necessary, and schedule the next attempt."""

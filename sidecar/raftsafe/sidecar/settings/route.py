@@ -26,6 +26,8 @@ class Route:
     is_https: bool = False
     """Like the kubelet, the sidecar then verifies no certificate."""
     headers: tuple[Header, ...] = ()
+    is_optional: bool = False
+    """Whether the pod may be a worker that only shares the annotation. It is healthy while nothing has the port."""
 
 
 LOOPBACK: Final = Route()
@@ -53,9 +55,10 @@ def split_headers(words: list[str]) -> tuple[list[str], tuple[Header, ...]]:
     return others, tuple(headers)
 
 
-def unparse(headers: tuple[Header, ...], *, calls_pod_address: bool, is_https: bool) -> str:
+def unparse(headers: tuple[Header, ...], *, calls_pod_address: bool, is_https: bool, is_optional: bool = False) -> str:
     """Return the value of the variable."""
-    return json.dumps({"podAddress": calls_pod_address, "https": is_https, "headers": headers}, separators=(",", ":"))
+    fields = {"podAddress": calls_pod_address, "https": is_https, "headers": headers}
+    return json.dumps(fields | ({"optional": True} if is_optional else {}), separators=(",", ":"))
 
 
 def parse(text: str, pod_address: str) -> Route:
@@ -71,7 +74,7 @@ def parse(text: str, pod_address: str) -> Route:
     address = pod_address if given.get("podAddress") else ""
     if address and not _is_ip_address(address):
         raise ValueError(f"{ADDRESS_VARIABLE} is not an IP address")
-    return Route(address, bool(given.get("https")), headers)
+    return Route(address, bool(given.get("https")), headers, bool(given.get("optional")))
 
 
 def _is_ip_address(text: str) -> bool:

@@ -14,7 +14,19 @@ import json
 from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple
 
-from raftsafe.control.injector import backups, gate, merge, needs, pods, restored, vault, verify, workloads
+from raftsafe.control.injector import (
+    backups,
+    check_container,
+    gate,
+    implied,
+    merge,
+    needs,
+    pods,
+    restored,
+    vault,
+    verify,
+    workloads,
+)
 from raftsafe.control.injector.annotations import SKIPPED, STATUS, Options, PodDenied, asks_for_injection
 from raftsafe.control.injector.checks import warnings
 from raftsafe.control.injector.patch import InjectorSettings, Operation, patch, set_metadata
@@ -178,14 +190,18 @@ def inject(pod: Mapping[str, Any], namespace: str, injector: InjectorSettings, p
     annotations = metadata.get("annotations") or {}
     if not asks_for_injection(metadata.get("labels") or {}, annotations):
         return Injection([], [])
-    pod = {**pod, "metadata": metadata}
-    return _patch_and_warnings(pod, annotations, namespace, injector, policies)
+    given = {**pod, "metadata": metadata}
+    completed = implied.with_restart(given)
+    injection = _patch_and_warnings(completed, namespace, injector, policies)
+    if injection.options is None or completed is given:
+        return injection
+    implied_operations = set_metadata(given, "annotations", completed["metadata"]["annotations"])
+    return injection._replace(operations=injection.operations + implied_operations)
 
 
-def _patch_and_warnings(
-    pod: pods.Pod, annotations: Mapping[str, str], namespace: str, injector: InjectorSettings, policies: Policies
-) -> Injection:
+def _patch_and_warnings(pod: pods.Pod, namespace: str, injector: InjectorSettings, policies: Policies) -> Injection:
     """Return the patch and the warnings, starting with those about missing files. Raises PodDenied."""
+    annotations = pod["metadata"].get("annotations") or {}
     translated, vault_warnings = vault.translate(annotations, namespace, _first_user(pod), injector.vault_json)
     options, merge_warnings = merge.merge_options(pod, annotations, translated, namespace)
     try:
@@ -201,6 +217,7 @@ def _patch_and_warnings(
     injection = patch(rewritten, options, injector)  # also validates the options
     if not needs.needs_sidecar(rewritten, options):
         return Injection(set_metadata(pod, "annotations", {STATUS: SKIPPED}), [*replacement_warnings, *vault_warnings])
+    check_container.check(rewritten, options)
     rewritten = restored.in_this_namespace(rewritten, options, injector)
     operations = rewrite.operations(pod, rewritten) + injection + backups.operations(rewritten)
     if translated and vault.must_disable_injector(annotations):

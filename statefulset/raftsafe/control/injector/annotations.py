@@ -120,6 +120,11 @@ class Options:
         return replacement.VARIABLE in self.environment
 
     @property
+    def restarts(self) -> bool:
+        """Whether the pod has `notify: restart`, as written or as its `verify` implies."""
+        return self.environment.get("SAFE_NOTIFY", "").split()[:1] == [notify_rule.RESTART]
+
+    @property
     def holds(self) -> bool:
         """Whether `verify` has `hold=yes`, and a sidecar keeps running to act on it."""
         return "SAFE_HOLD" in self.environment and self.mode != "init"

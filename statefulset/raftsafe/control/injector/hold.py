@@ -12,14 +12,11 @@ held pod Ready for a few seconds. After either restart, a pod is held only if it
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from raftsafe.control.injector import pods, restart
+from raftsafe.control.injector import pods, restart, verify
 from raftsafe.control.injector.annotations import PREFIX, Options
-from raftsafe.model.kube.pod import decode
-from raftsafe.model.kube.short_verify import asks_for_hold
-from raftsafe.model.kube.workload import JOB_KINDS
 
 _OPTION: Final = f"{PREFIX}verify: the hold"
-_RELOAD_REMEDY: Final = f"set {restart.NOTIFY}: restart, or add hold=no to the check"
+_RELOAD_REMEDY: Final = f"set {restart.NOTIFY}: restart, or remove hold=yes from the check"
 _PERIOD_SECONDS: Final = 10
 """Kubernetes' default. A longer period costs less, but a kubelet up to 1.34 that restarts takes a pod for unready until
 its next probe."""
@@ -63,10 +60,9 @@ def warnings(pod: pods.Pod, options: Options) -> Iterator[str]:
     if not options.holds:
         return
     sidecars = [each for each in pods.containers(pod) if each["name"] == pods.SIDECAR]
-    kind, _ = restart.owner(pod["metadata"])
     if sidecars and not sidecars[0].get("readinessProbe"):
         yield f"{_OPTION} is not applied: the pod already has a container {pods.SIDECAR} without its readiness probe"
-    elif kind in JOB_KINDS:
+    elif restart.is_job(pod["metadata"]):
         yield f"{_OPTION} only keeps a pod out of its Services; a Job does its work whether or not it is Ready"
     elif not restart.wants_restart(pod["metadata"].get("annotations")):
         yield f"{_OPTION} applies only to pods that start, and running pods serve a new value; {_RELOAD_REMEDY}"
@@ -74,7 +70,7 @@ def warnings(pod: pods.Pod, options: Options) -> Iterator[str]:
 
 def workload_warnings(kind: str, spec: Mapping[str, Any], pod: pods.Pod) -> Iterator[str]:
     """Yield why no other pod would serve while the first pod of a workload with `hold=yes` is held."""
-    if spec.get("replicas", 1) != 1 or not asks_for_hold(decode(pod)):
+    if spec.get("replicas", 1) != 1 or not verify.holds(pod):
         return
     if kind == "StatefulSet":
         yield f"{_OPTION} leaves no pod to serve while the only replica is held; run two replicas"

@@ -30,7 +30,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from raftsafe.control.injector import checks, gate, hold, mesh, pod_files, pods, security_context, variables
+from raftsafe.control.injector import (
+    check_container,
+    checks,
+    gate,
+    hold,
+    mesh,
+    pod_files,
+    pods,
+    security_context,
+    variables,
+)
 from raftsafe.control.injector.annotations import PREFIX, STATUS, Options, PodDenied
 from raftsafe.control.injector.pods import FILES_DIRECTORY, IDENTITY, SIDECAR, VOLUME, VOLUME_PATH, Container, Pod
 from raftsafe.control.injector.sizing import late_resources, resources
@@ -260,12 +270,15 @@ def _patch_applications(pod: Pod, options: Options, shifted: int) -> list[Operat
     receivers = set(map(id, pods.targets(pod, options.containers)))
     mount = {"name": VOLUME, "mountPath": options.path, "subPath": FILES_DIRECTORY, "readOnly": True}
     rules = variables.ContainerRules(pod, options)
+    checker = check_container.name_in(options)
     for kind, offset in (("initContainers", shifted), ("containers", 0)):
         for position, container in enumerate(pod["spec"].get(kind) or ()):
             if id(container) not in receivers:
                 continue
             path = f"/spec/{kind}/{position + offset}"
             operations += _add_missing(f"{path}/volumeMounts", container.get("volumeMounts"), [mount])
+            if container["name"] == checker and not check_container.sees_trial_file(container, options):
+                operations.append({"op": "add", "path": f"{path}/volumeMounts/-", "value": check_container.TRIAL_MOUNT})
             if command := variables.wrap_command(pod, container, options, _files_path(container, options), rules):
                 operation = "replace" if "command" in container else "add"
                 operations.append({"op": operation, "path": f"{path}/command", "value": command})

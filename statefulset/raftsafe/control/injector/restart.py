@@ -29,6 +29,10 @@ def owner(metadata: Mapping[str, Any]) -> tuple[str, str]:
     return (found.kind, found.name) if found and kube_paths.is_object_name(found.name) else ("", "")
 
 
+def is_job(metadata: Mapping[str, Any]) -> bool:
+    return owner(metadata)[0] in JOB_KINDS
+
+
 def warnings(metadata: Mapping[str, Any]) -> list[str]:
     """Return a warning if the pod asks for a restart but belongs to no workload that can be restarted.
 

@@ -9,8 +9,8 @@ import difflib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from raftsafe.control.injector import amounts, hold, restart, tools
-from raftsafe.control.injector.annotations import INJECT, KNOWN, PREFIX, REPLACE_SECRETS, STATUS, list_items
+from raftsafe.control.injector import amounts, hold, implied, restart, tools
+from raftsafe.control.injector.annotations import INJECT, KNOWN, PREFIX, STATUS
 from raftsafe.control.injector.pods import Pod, deep_copy
 from raftsafe.control.injector.replacement import environment, volumes
 from raftsafe.model.kube.documents import MutableDocument
@@ -47,14 +47,19 @@ def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
         yield from _mistyped_inject(pod)
     if inject is None and (ignored := _POD_ANNOTATIONS & annotations.keys()):
         yield f'no effect without `{INJECT}: "true"` in {template}.metadata.annotations: {", ".join(sorted(ignored))}'
+    if inject == "true":
+        yield from _update_warnings(kind, workload, implied.with_restart(pod))
+
+
+def _update_warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
     updates_on_delete = (workload["spec"].get("updateStrategy") or {}).get("type") == "OnDelete"
-    if inject == "true" and updates_on_delete and restart.wants_restart(annotations):
+    if updates_on_delete and restart.wants_restart(pod["metadata"].get("annotations")):
         yield (
             f"{restart.NOTIFY}: with the update strategy OnDelete, pods are not restarted after a change; use "
             "RollingUpdate, or delete the pods yourself"
         )
-    if inject == "true" and kind in restart.WORKLOADS:
-        replaced = _replaced_secrets(pod["spec"], annotations)
+    if kind in restart.WORKLOADS:
+        replaced = _referenced_secrets(pod["spec"]) & implied.replaced_names(pod)
         yield from tools.restarter_warnings(workload["metadata"].get("annotations") or {}, pod, replaced)
         yield from hold.workload_warnings(kind, workload["spec"], pod)
 
@@ -68,10 +73,10 @@ def _mistyped_inject(pod: Pod) -> Iterator[str]:
         yield f"{keys[similar]} is unknown, so the pods get no secrets; did you mean {INJECT}?"
 
 
-def _replaced_secrets(spec: MutableDocument, annotations: Mapping[str, str]) -> set[str]:
+def _referenced_secrets(spec: MutableDocument) -> set[str]:
     referenced = {name for container in _containers(spec) for name in environment.secret_names(container)}
     referenced.update(name for volume in spec.get("volumes") or () for name in volumes.secret_names(volume))
-    return referenced & {item.rpartition("/")[2] for item in list_items(annotations.get(PREFIX + REPLACE_SECRETS, ""))}
+    return referenced
 
 
 def _own_settings(workload: Mapping[str, Any]) -> set[str]:

@@ -35,9 +35,8 @@ def test_only_the_sidecar_gets_a_probe_and_no_image_sees_the_option(mode):
     assert "verify" not in " ".join(ask(done).get("warnings", ()))
 
 
-def test_hold_no_changes_nothing():
+def test_hold_no_adds_no_probe():
     done = injected(with_rule("hold=no"))
-    assert done["spec"] == injected(with_rule(""))["spec"]
     assert "readinessProbe" not in container(done, "raftsafe-sidecar")
     assert not requested.holds(done, "")
 
@@ -70,12 +69,12 @@ def test_invalid_option_is_denied(option):
 )
 def test_workload_that_stops_its_only_pod_first_is_warned(kind, spec, is_warned):
     assert ("leaves no pod to serve" in warnings_of(kind, with_rule(), **spec)) == is_warned
-    assert not warnings_of(kind, with_rule(""), **spec)
+    assert not warnings_of(kind, with_rule("hold=no"), **spec)
 
 
 def test_pods_that_a_hold_does_not_stop_are_warned():
     assert "a Job does its work" in warnings_of("CronJob", with_rule())
     assert "running pods serve" in warnings_of("Deployment", with_rule(notify="none"))
-    copy = injected(with_rule(""))
-    copy["metadata"]["annotations"]["raftsafe.io/verify"] += " hold=yes"
+    copy = injected(with_rule("hold=no"))
+    copy["metadata"]["annotations"]["raftsafe.io/verify"] = RULE
     assert "the hold is not applied" in " ".join(ask(copy)["warnings"])

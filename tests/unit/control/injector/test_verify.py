@@ -11,7 +11,9 @@ from raftsafe.control.injector.admission import inject, review_workload
 from raftsafe.control.injector.annotations import PodDenied, read_options
 from raftsafe.control.injector.patch import InjectorSettings
 from raftsafe.control.injector.verify import image_warnings
-from raftsafe.model.kube.pods import template_holds
+from raftsafe.model.kube import pods as specs
+from raftsafe.model.kube.pod import decode
+from raftsafe.model.kube.short_verify import lacks_port
 from raftsafe.sidecar.settings.environment import load
 from raftsafe.sidecar.settings.route import Route
 
@@ -52,7 +54,7 @@ def test_it_calls_the_pods_address_like_the_probe_and_holds(port):
     agent = {"name": "User-Agent", "value": "kube-probe/1"}
     asked = with_check(f":{port}/pay?a=b", web(readinessProbe=probe("http", HOST, agent, scheme="HTTPS")))
     settings = settings_of(asked)
-    assert settings.holds and template_holds(asked, "")
+    assert settings.holds
     assert settings.verify.target == "http://127.0.0.1:8080/pay?a=b"
     assert (settings.verify.within, settings.verify.timeout) == (30, 15)
     assert settings.verify_route == Route(ADDRESS, True, (("Host", "shop.example"),))
@@ -66,7 +68,7 @@ def test_options_replace_the_defaults_and_the_probes_header():
         ":8080/pay timeout=2 header=host:a:1 hold=no header=X-A:$(B)", web(livenessProbe=probe(8080, HOST))
     )
     settings = settings_of(asked)
-    assert not settings.holds and not template_holds(asked, "")
+    assert not settings.holds
     assert settings.verify.timeout == 2
     assert settings.verify_route.headers == (("host", "a:1"), ("X-A", "$(B)"))
 
@@ -75,10 +77,9 @@ def test_long_form_keeps_its_address_and_an_older_sidecar_sees_no_header():
     asked = with_check("http GET http://127.0.0.1:81/ header=X-A:hold=no hold=yes", web(readinessProbe=probe(81, HOST)))
     assert env(container(injected(asked), "raftsafe-sidecar"))["SAFE_VERIFY"] == "http GET http://127.0.0.1:81/"
     assert settings_of(asked).verify_route == Route(headers=(("X-A", "hold=no"),))
-    assert template_holds(asked, "")
 
 
-@pytest.mark.parametrize(("options", "timeout"), [("hold=yes", 15), ("hold=yes timeout=5", 5), ("", 5)])
+@pytest.mark.parametrize(("options", "timeout"), [("", 15), ("hold=yes timeout=5", 5), ("hold=no", 5)])
 def test_long_form_waits_longer_only_in_a_pod_that_holds(options, timeout):
     assert settings_of(with_check(f"http GET http://127.0.0.1/ {options}", web())).verify.timeout == timeout
 
@@ -107,23 +108,56 @@ def test_the_container_with_the_port_is_the_model():
 
 
 @pytest.mark.parametrize(
+    ("readiness", "route"),
+    [(probe(8080, scheme="HTTPS"), Route(ADDRESS, True)), ({"tcpSocket": {"port": 8080}}, Route(ADDRESS))],
+)
+def test_readiness_probe_stands_for_the_declaration_of_its_port(readiness, route):
+    asked = with_check(":8080/pay", {"name": "log"}, {"name": "web", "readinessProbe": readiness})
+    assert settings_of(asked).verify_route == route
+    assert specs.verifies(injected(asked), "") and specs.holds(injected(asked), "")
+    assert "warnings" not in ask(asked)
+
+
+@pytest.mark.parametrize(
     "containers",
     [
         [{"name": "worker"}],
-        [{"name": "worker", "readinessProbe": probe()}],
+        [{"name": "worker", "livenessProbe": probe()}],
+        [{"name": "worker", "readinessProbe": probe(9000)}],
         [{"name": "worker", "ports": [{"containerPort": 8080, "protocol": "UDP"}]}],
         [{"name": "worker"}, web("linkerd-proxy")],
     ],
-    ids=["no port", "only a probe", "UDP", "a mesh's proxy"],
+    ids=["no port", "a liveness probe", "another port", "UDP", "a mesh's proxy"],
 )
-def test_pod_without_the_port_gets_no_check_and_a_warning(containers):
+def test_any_other_number_gives_an_optional_check_that_proves_nothing(containers):
     asked = with_check(":8080/pay", *containers)
     settings = settings_of(asked)
-    assert settings.verify is None and not settings.holds and not template_holds(asked, "")
+    assert settings.verify.target == "http://127.0.0.1:8080/pay"
+    assert settings.verify_route.is_optional and settings.holds
+    assert not specs.verifies(injected(asked), "") and not specs.holds(injected(asked), "")
+    assert not lacks_port(decode(asked))
+    assert "warnings" not in ask(asked)
+
+
+def test_worker_of_a_chart_is_not_held():
+    asked = with_check(":8080/pay", {"name": "worker"})
+    asked["metadata"]["annotations"]["raftsafe.io/replace-secrets"] = "db"
     assert "readinessProbe" not in container(injected(asked), "raftsafe-sidecar")
+    assert settings_of(asked).verify_route.is_optional
+
+
+def test_job_without_the_port_gets_no_check():
+    asked = with_check(":8080/pay", {"name": "migration"})
+    asked["metadata"]["ownerReferences"][0]["kind"] = "Job"
+    assert settings_of(asked).verify is None
+    assert "warnings" not in ask(asked)
+
+
+def test_pod_without_a_port_of_that_name_gets_no_check_and_a_warning():
+    asked = with_check(":http/pay", {"name": "worker"})
+    assert settings_of(asked).verify is None and lacks_port(decode(asked))
     (warning,) = ask(asked)["warnings"]
-    assert "neither checked nor held, because no container declares the port 8080" in warning
-    assert warning.endswith("`ports`")
+    assert "no container has a port named http" in warning
 
 
 @pytest.mark.parametrize(
@@ -147,6 +181,7 @@ def test_probe_that_istio_has_rewritten(originals, route):
     ("text", "words"),
     [
         *((text, '":8080/checkout"') for text in ("/pay", ":/pay", ":8080", "://other.example/", ":80@other/")),
+        (":65536/pay", "is not a URL"),
         ("8080/pay", ":PORT/PATH"),
         ("other.example:8080/pay", ":PORT/PATH"),
         (":8080/pay within=0", "within must be"),
@@ -162,7 +197,7 @@ def test_mistake_denies_even_a_worker(text, words):
     assert "annotation raftsafe.io/verify: " in message and words in message
 
 
-@pytest.mark.parametrize("text", [":8080/pay", "http GET http://127.0.0.1:8080/ header=A:b hold=yes"])
+@pytest.mark.parametrize("text", [":8080/pay", "http GET http://127.0.0.1:8080/ header=A:b"])
 def test_only_replica_that_is_stopped_first_is_warned(text):
     review = review_of("StatefulSet", with_check(text, web()), replicas=1)
     assert "leaves no pod to serve" in review_workload(review, INJECTOR, "raftsafe")["response"]["warnings"][0]

@@ -8,7 +8,7 @@ from raftsafe.cli.doctor.moves.causes import about
 from raftsafe.cli.doctor.moves.prediction import Workload
 from raftsafe.cli.doctor.moves.scene import Scene
 from raftsafe.control.injector.annotations import PREFIX
-from raftsafe.control.injector.restart import WORKLOADS, wants_restart
+from raftsafe.control.injector.restart import WORKLOADS
 from raftsafe.model.kube.workload import JOB_KINDS
 
 _REPEATED_HOOKS: Final = frozenset(
@@ -28,7 +28,7 @@ def recreated(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
         account = scene.objects.get(("ServiceAccount", source.namespace, workload.account_name))
         if account is None or _REPEATED_HOOKS.isdisjoint(account.hooks) or not _stays_connected(workload):
             continue
-        if not (wants_restart(workload.annotations) and source.kind in WORKLOADS):
+        if not (workload.options and workload.options.restarts and source.kind in WORKLOADS):
             what = (
                 f"{workload.at('spec', 'serviceAccountName')}: its service account {account.name} is a hook, so each "
                 "upgrade recreates it, and pods that keep running get no change for up to 50 minutes"

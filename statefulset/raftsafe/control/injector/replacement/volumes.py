@@ -41,7 +41,7 @@ def find(pod: Pod, replaced: Mapping[str, str], options: Options) -> dict[str, V
             sub_paths = sorted({path for mount in mounts if (path := _path_in_volume(mount.get("subPath") or ""))})
             found[volume["name"]] = Volume(
                 sources,
-                pinned=bool(sub_paths) or any(mount.get("subPathExpr") for mount in mounts),
+                pinned=any(map(is_pinned, mounts)),
                 required_paths=tuple(_required(sub_paths, sources)) if sub_paths else (),
                 mount_points=tuple(sorted(set(_mount_points(mounted[volume["name"]], paths, options)))),
             )
@@ -61,6 +61,11 @@ def _projections(volume: Mapping[str, Any]) -> list[MutableDocument]:
     if body := volume.get("secret"):
         return [{"secret": {**body, "name": body.get("secretName")}}]
     return (volume.get("projected") or {}).get("sources") or []
+
+
+def is_pinned(mount: Mapping[str, Any]) -> bool:
+    """Return whether a container mounts only a part of a volume, which is never updated."""
+    return bool(_path_in_volume(mount.get("subPath") or "") or mount.get("subPathExpr"))
 
 
 def secret_names(volume: Mapping[str, Any]) -> list[str]:
