@@ -4,7 +4,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from raftsafe.model.attributes import NONE
+from raftsafe.model.attributes import NONE, Attributes
 from raftsafe.model.canaries import Cause, Evidence, Gap, Step, Waiver, Way
 from raftsafe.node.store import commands, interim, proposing
 from raftsafe.node.store.plan import Participant, Plan
@@ -58,6 +58,7 @@ UNREAD = Untried(Waiver.NO_READER, gaps=GAPS)
 FAILED = Undone(Cause.CHECK_FAILED, WEB.pod, "GET /: the answer was 500", was_held=True)
 WHY_FAILED = f"{WEB.pod}: {FAILED.detail}"
 REQUIRED = NONE.with_always_canary(True)
+EXEMPT = NONE.with_always_canary(False)
 
 
 def command_stories() -> dict[str, CommandRecorder]:
@@ -68,6 +69,7 @@ def command_stories() -> dict[str, CommandRecorder]:
         "undos": undo_story(),
         "edits": edit_story(),
         "canaries of the previous level": upgrade_story(),
+        "verified secrets": verified_story(),
         "every stored name": names_story(),
     }
 
@@ -155,6 +157,22 @@ def upgrade_story() -> CommandRecorder:
     return log
 
 
+def verified_story() -> CommandRecorder:
+    log = CommandRecorder()
+    for name in ("db", "shared", "former"):
+        log.apply(commands.Put, **put_fields(name))
+    log.apply(commands.NoteVerified, names=("demo/shared", "demo/db", "demo/former", "demo/missing"), verified=True)
+    log.apply(commands.NoteVerified, names=("demo/former",), verified=False)
+    log.apply(commands.Put, **put_fields("db"))  # rejected
+    log.apply(commands.Put, **put_fields("db", no_canary=True))
+    log.apply(commands.Put, **put_fields("db", canary=True, is_implied=True))
+    log.apply(commands.Put, **put_fields("shared", attributes=EXEMPT, if_index=log.store.get("demo/shared").index))
+    log.apply(commands.Put, **put_fields("shared"))
+    log.apply(commands.PatchMeta, name="demo/former", attributes=Attributes(always_canary=False))
+    log.apply(commands.Put, **put_fields("former", clears_always_canary=True))
+    return log
+
+
 def names_story() -> CommandRecorder:
     """Store each member of each enumeration, so that none can be renamed or removed."""
     log = CommandRecorder()
@@ -191,9 +209,11 @@ def use_newest_level(node: NodeRecorder, prefix: str) -> None:
     for name in decisions:
         node.put(f"{secret}-{name}", b"test, settled", grants=["demo/*"])
         node.put(f"{secret}-{name}", b"test, on trial", canary=True)
+    decisions["running"].append((commands.NoteVerified, {"verified": True}))
     node.decide((kind, f"{secret}-{name}", fields) for name, steps in decisions.items() for kind, fields in steps)
 
     node.put(f"{secret}-passed-earlier", b"test, untried", always_canary=True, no_canary=True)
+    node.put(f"{secret}-exempt", b"test, exempt", always_canary=False)
     node.request("PATCH", f"/v1/secrets/{secret}-promoted", {"promote": True})
     node.put(f"{secret}-replaced", b"test, the second on trial", canary=True)
     node.request("POST", f"/v1/secrets/{secret}-replaced/undo", {"why": "test"})

@@ -40,6 +40,8 @@ def _origin(index: int) -> dict[str, Any]:
 
 def _guard(kind: Any, store: Store, name: str) -> dict[str, Any]:
     """Return the fields that tie a leader's command to the secret as it is now."""
+    if kind is commands.NoteVerified:
+        return {"names": (name,)}
     record = store.get(name)
     return {"name": name} | ({"if_version": record.version} if kind is commands.Undo else {"index": record.index})
 

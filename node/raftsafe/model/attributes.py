@@ -81,14 +81,18 @@ class Attributes(Struct, frozen=True, kw_only=True):
         given = self.given()
         return Attributes(**current.given() | given) if given else current
 
-    def with_always_canary(self, is_required: bool) -> Attributes:
-        """Return the attributes of a record with `always_canary` turned on or off."""
-        changed = Attributes(always_canary=is_required or None).over(self)
+    def with_always_canary(self, setting: bool | UnsetType | None) -> Attributes:
+        """Return the attributes of a record with this `always_canary`."""
+        changed = Attributes(always_canary=None if setting is UNSET else setting).over(self)
         return NONE if changed == NONE else changed
+
+    def or_always_canary(self, other: Attributes) -> Attributes:
+        """Return the attributes of a record, with the `always_canary` of `other` if that has one."""
+        return self.with_always_canary(other.always_canary) if isinstance(other.always_canary, bool) else self
 
     @property
     def removes_always_canary(self) -> bool:
-        """Return whether this change turns `always_canary` off."""
+        """Return whether this change sets `always_canary` to false, or clears it."""
         return self.always_canary is None or self.always_canary is False
 
     def requires_canary(self, *, verified: bool) -> bool:
@@ -97,7 +101,7 @@ class Attributes(Struct, frozen=True, kw_only=True):
 
     @property
     def tries_rotations(self) -> bool:
-        """Return whether the steps of a rotation go through a canary."""
+        """Return whether these attributes ask for a canary for each step of a rotation."""
         return bool(self.rotate_canary or self.always_canary)
 
     @property
@@ -187,7 +191,5 @@ def merge(current: Attributes, change: Attributes, subject: str = "") -> Attribu
         raise Rejected(message, hint="give both not_before_ms and expires_ms")
     if merged.generate is None and (merged.rotate_every or merged.overlap or merged.rotate_canary):
         raise Rejected(f"{subject or 'the secret'} has no generated field to rotate", hint="give generate too")
-    if merged.always_canary is False:  # a record has only one way to say so, or equal settings would differ
-        merged = merged.with_always_canary(False)
     # Return the constant itself, because callers test for it with `is`.
     return NONE if merged == NONE else merged

@@ -110,5 +110,7 @@ class Waiver(enum.StrEnum):
     """Its writer has skipped the canary."""
     NO_READER = enum.auto()
     """No running pod is known to read what it changes."""
+    NO_VERIFY = enum.auto()
+    """It got a canary only because a workload had `verify`. None has that any longer, and no pod can prove it."""
     UNKNOWN = enum.auto()
     """The reason was not stored, as for a first value, or below storage level 17."""

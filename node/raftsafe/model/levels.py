@@ -46,7 +46,8 @@ class Level:
     ALWAYS_CANARY: Final = 16
     """A secret can require a canary for every new value."""
     PLANS: Final = 17
-    """A canary stores its plan, and a version the verdict of its canary."""
+    """A canary stores its plan, and a version the verdict of its canary. A secret records whether a workload verifies
+    it, and `always_canary` can be false."""
 
 
 LOWEST_WRITABLE: Final = Level.AUTHORS

@@ -21,6 +21,8 @@ from raftsafe.node.base.memory import keep_heap_trimmed
 from raftsafe.node.canaries.consumers import ConsumerFinder
 from raftsafe.node.canaries.driver import CanaryDriver
 from raftsafe.node.canaries.observer import PodObserver
+from raftsafe.node.canaries.verified import VerifiedKeeper
+from raftsafe.node.canaries.verifying_workloads import VerifyingWorkloads
 from raftsafe.node.certificates.trials import TrialChecker
 from raftsafe.node.crypto import certs
 from raftsafe.node.crypto.decryptor import Decryptor
@@ -111,6 +113,10 @@ class App:
         self.tokens = TokenChecks(settings, clock)
         self._rotator, self._kms, self._secret_keeper = self._create_key_management()
         self.hub = Hub(self.store, self._decryptor, settings.name)
+        workloads = VerifyingWorkloads(self.tokens.kube_api, settings.namespace, clock)
+        self._verified = VerifiedKeeper(
+            self.raft, self.store, committer, clock, settings.name, self.hub.verifiers, workloads
+        )
         self.delivery = self._create_delivery_server()
         self._members = Members(self.raft, self.store, self.hub, self.delivery, clock, settings.name)
         self._logins = LoginWatch(
@@ -204,6 +210,7 @@ class App:
             inherits=self.keyring.inherits,
             confirm=self._is_current,
             gate=CanaryGate(self.tokens.kube_api, self.store.canaries, self.clock).check,
+            note_verifier=self._verified.note_verifier,
         )
 
     async def _is_current(self, timeout: float) -> bool:
@@ -316,6 +323,8 @@ class App:
         self._tasks += [asyncio.ensure_future(self._renew_leaves()), asyncio.ensure_future(self._duties.run())]
         self._tasks += [asyncio.ensure_future(self._rotator.run()), asyncio.ensure_future(self._canaries.run())]
         self._tasks += [asyncio.ensure_future(self._members.run()), asyncio.ensure_future(self._rotations.run())]
+        self._tasks.append(asyncio.ensure_future(self._verified.keep_reporting()))
+        self._tasks.append(asyncio.ensure_future(self._verified.keep_reviewing()))
         self._tasks.append(asyncio.ensure_future(StalenessAnnouncer(self.raft).run()))
         self._tasks.append(asyncio.ensure_future(self._logins.run(lambda: self.raft.leading)))
         self._tasks += [asyncio.ensure_future(self._expiries.run()), asyncio.ensure_future(keep_heap_trimmed())]
@@ -407,7 +416,9 @@ class App:
 
     def _deliver(self) -> None:
         """Pass the changes to the hub, in slices: after a snapshot was installed, everything has changed."""
-        self.admin.record_changes(self.delivery.changed())
+        changes = self.delivery.changed()
+        self.admin.record_changes(changes)
+        self._verified.changed(changes)
         if self.store.changes_waiting:
             asyncio.get_running_loop().call_soon(self._deliver)
 

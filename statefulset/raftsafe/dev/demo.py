@@ -98,15 +98,13 @@ def how_to(cluster: DevCluster, expected: Path, called: str) -> str:
         variables.append(f'PATH={shlex.quote(os.path.dirname(os.path.abspath(called)))}:"$PATH"')
         safe = "safe"
     nodes = counted(len(cluster.names), "node is", "nodes are")
-    put = f"{safe} put {SECRET} --canary"
-    follow = f"{safe} rollout status {SECRET} --wait"
+    put = f"{safe} put {SECRET}"
     return "\n".join(
         [
             f"{nodes} ready. {len(PODS)} pods of a sample application use the key {SECRET}.",
             "In another terminal, try a key that is cut short, and see which pods read it:",
             f"  export {' '.join(variables)}",
             f'  head -c {CUT_KEY_BYTES} "$DEMO/{NEW_KEY_FILE}" | {put}',
-            f"  {follow}",
             f'  cat "$DEMO/{APPLICATION_LOG}"',
             "Then try the whole key, and look again. docs/tutorial.md explains it all.",
             f'  {put} < "$DEMO/{NEW_KEY_FILE}"',

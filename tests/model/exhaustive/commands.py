@@ -9,6 +9,7 @@ from raftsafe.cli.commands.versions import _default_rollback_version
 from raftsafe.client.errors import ClientError
 from raftsafe.model.api import requests, routes
 from raftsafe.model.errors import Rejected, Retry
+from raftsafe.model.levels import Level
 from raftsafe.node.rotations import applier
 from raftsafe.node.store import commands
 from raftsafe.node.store.rules import Action, Phase, state_of
@@ -90,8 +91,8 @@ async def put(world, intent, settings=None, canary=False, pause=False, keep_wind
         fields=fields, grants=(GRANT,), canary=canary, pause=pause, keep_window=keep_window, **bounds, **settings or {}
     )
     answer = await send(world, routes.PUT_SECRET, body)
-    intent = intent.but(always_canary=intent.always_canary or body.always_canary is True)
-    canary = canary or (existed and intent.always_canary and not body.no_canary)
+    intent = intent.but(always_canary=body.always_canary or intent.always_canary)
+    canary = canary or (existed and intent.requires_canary(world.now_ms) and not body.no_canary)
     if keep_window:
         window = intent.kept_window_on_trial if canary else intent.kept_window
     expected = Expected(fields, window)
@@ -113,7 +114,7 @@ async def put_again(world, intent, canary=False, pause=False):
         raise NotApplicable
     body = requests.Put(fields=fields, grants=(GRANT,), canary=canary, pause=pause)
     answer = await send(world, routes.PUT_SECRET, body)
-    canary = canary or intent.always_canary
+    canary = canary or intent.requires_canary(world.now_ms)
     intent, expected = intent.but(granted=True), Expected(fields, ALWAYS)
     if answer["version"] == record.version:  # its canary goes on
         return Done(intent.repeated(pause=pause), None, answer)
@@ -132,9 +133,9 @@ async def put_again(world, intent, canary=False, pause=False):
 @command("apply the settled password with canary", settings=OVERLAP | TRIED, canary=True, repeat=True, revert=True)
 @command("apply with always-canary: no", settings=OVERLAP | {"always_canary": False})
 async def apply(world, intent, settings, canary=False, pause=False, repeat=False, revert=False):
-    intent = intent.but(always_canary=settings.get("always_canary", intent.always_canary))
+    intent = with_setting(intent, world, settings.get("always_canary", intent.always_canary))
     asks_for_canary = canary
-    canary = canary or intent.always_canary
+    canary = canary or intent.requires_canary(world.now_ms)
     repeated = intent.settled if revert else intent.newest
     if repeat and (repeated is None or (canary and repeated.written["password"].startswith(TRUNCATED))):
         raise NotApplicable
@@ -217,7 +218,7 @@ def undone_at_once(intent: Intent, fields: dict[str, bytes], answer: dict) -> Do
 @command("patch key", field="key")
 @command("patch --no-canary password", field="password", no_canary=True)
 async def patch_field(world, intent, field, no_canary=False):
-    if intent.always_canary and not no_canary:
+    if intent.requires_canary(world.now_ms) and not no_canary:
         return await patch_with_canary(world, intent, field, asks=False)
     change = {field: world.new_value()}
     answer = await send(world, routes.PATCH_SECRET, requests.Patch(fields=change, no_canary=no_canary))
@@ -244,15 +245,33 @@ async def patch_with_canary(world, intent, field, pause=False, asks=True):
 async def patch_settings(world, intent, settings):
     version = world.record and world.record.version
     answer = await send(world, routes.PATCH_SECRET, requests.Patch(**settings))
+    if answer["version"] != version and intent.requires_canary(world.now_ms) and not skips_canary(intent, answer):
+        return Done(intent.on_trial(intent.newest, False), Action.PATCH_CANARY, answer, may_end_change=True)
     action = Action.SET_ACCESS if answer["version"] == version else Action.PATCH
     return Done(intent, action, answer, may_end_change=None in settings.values())
 
 
 @command("patch --always-canary", is_required=True)
 @command("patch --always-canary no", is_required=False)
+@command("patch --always-canary never", is_required=None)
 async def patch_always_canary(world, intent, is_required):
     answer = await send(world, routes.PATCH_SECRET, requests.Patch(always_canary=is_required))
-    return Done(intent.but(always_canary=is_required), Action.SET_ACCESS, answer)
+    return Done(with_setting(intent, world, is_required), Action.SET_ACCESS, answer)
+
+
+def with_setting(intent: Intent, world: World, always_canary: bool | None) -> Intent:
+    can_be_false = world.node.store.level >= Level.PLANS
+    return intent.but(always_canary=always_canary if can_be_false else always_canary or None)
+
+
+@command("a pod with verify connects", verified=True)
+@command("the last pod with verify is gone", verified=False)
+async def note_verified(world, intent, verified):
+    if world.record is None or world.record.verified == verified or world.node.store.level < Level.PLANS:
+        raise NotApplicable
+    command = commands.NoteVerified(**world.origin(), names=(NAME,), verified=verified)
+    await world.commit(command, AuditEvent("secret.verified", {"verified": verified}))
+    return Done(intent.but(verified=verified), None, {})
 
 
 @command("patch --expires 1h", ends_in=HOUR_MS)

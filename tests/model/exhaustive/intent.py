@@ -36,7 +36,13 @@ class Intent:
     """Those of the values that are gone that never passed a canary."""
     pause: str = ""
     """Whether the version on trial is "paused" or "resumed". Empty if nobody has asked to pause it."""
-    always_canary: bool = False
+    always_canary: bool | None = None
+    verified: bool = False
+
+    def requires_canary(self, now_ms: int) -> bool:
+        end_ms = (self.settled or self.before_deletion).window[1] if self.settled or self.before_deletion else None
+        has_expired = end_ms is not None and end_ms <= now_ms
+        return (self.verified if self.always_canary is None else self.always_canary) and not has_expired
 
     @property
     def newest(self) -> Expected | None:

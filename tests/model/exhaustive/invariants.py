@@ -76,13 +76,14 @@ def only_its_user_changes_always_canary(step: Step) -> None:
     if record is None:
         return
     for version in filter(None, (record, record.settled(), record.released(), record.released_trial())):
-        is_required = bool(version.attributes.always_canary)
-        require(is_required == step.done.intent.always_canary, "always_canary changes unasked")
+        require(version.attributes.always_canary is step.done.intent.always_canary, "always_canary changes unasked")
+    require(record.verified == step.done.intent.verified, "verified changes unasked")
 
 
 def required_canary_is_skipped_only_on_request(step: Step) -> None:
     before, done, after = step.before, step.done, step.after
-    if not done.intent.always_canary or before.settled is None or before.record.deleted or after.settled is None:
+    is_required = step.intent_before.but(always_canary=done.intent.always_canary).requires_canary(after.now_ms)
+    if not is_required or before.settled is None or before.record.deleted or after.settled is None:
         return
     if done.no_canary or done.action in (Action.ROLLBACK, Action.RESTORE, Action.ROTATE_NOW, Action.PROMOTE):
         return

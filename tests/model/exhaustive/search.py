@@ -18,6 +18,7 @@ from .world import FIRST_POD, HOUR_MS, SECOND_MS, SECOND_POD, View, World, audit
 ADVANCE, STEP = "the store advances the canary", "the store takes the next rotation step"
 CONFIRM, RESUME = "the applier confirms", "rollout resume"
 MARK = "patch --always-canary"
+VERIFY = "a pod with verify connects"
 BLOCK, FAIL, RISE = "the store finds the canary blocked", "the first pod fails", "the storage level rises"
 RESTART = "the store restarts the worker"
 _admit = functools.partial(functools.partial, canary_steps.admit_before_upgrade)
@@ -108,6 +109,13 @@ STATES = {
     "always-canary, with an applier": ["put --generate", "patch --applier", MARK, "put --generate"],
     "always-canary, deleted": ["put", MARK, "delete"],
     "always-canary, set since the backup": ["put", BACKUP, MARK],
+    "verified, with a schedule": ["put --generate", VERIFY],
+    "verified, in a first pod": ["put --generate", VERIFY, "apply", ADVANCE],
+    "verified, in a rotation step": ["put --generate", VERIFY, STEP, ADVANCE],
+    "verified, in an overlap": [*_ROTATING, VERIFY],
+    "verified, with an applier": ["put --generate", "patch --applier", VERIFY, "put --generate"],
+    "verified, expired": ["put --expires", VERIFY, "40 days pass"],
+    "verified, with the way out": ["put --generate", VERIFY, "patch --always-canary no", "put --canary"],
     "deleted": ["put --generate", "delete"],
     "deleted during a canary": [*_CANARY, ADVANCE, "delete"],
     "deleted during a rotation": [*_ROTATING, "delete"],

@@ -8,6 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from raftsafe.model.attributes import KEPT, RECIPE
 from raftsafe.model.canaries import Cause, Gap, Waiver
@@ -405,6 +406,14 @@ class NewestStoreMachine(StoreMachine):
         old, verdict = self.on_trial(pick), Undone(Cause.CRASHED, "a/web-0", f"at {t}")
         self.run(c.Undo(name=old.name, why="it has crashed", verdict=verdict, **self.common(t)))
         assert old.deleted or self.store.get(old.name).find(old.version).verdict == verdict
+
+    @precondition(filled)
+    @rule(pick=PICKS, t=TIMES, verified=st.booleans())
+    def note_verified(self, pick: int, t: int, verified: bool) -> None:
+        name = self.name(pick)
+        old = self.store.get(name)
+        self.run(c.NoteVerified(names=(name,), verified=verified, **self.common(t)))
+        assert self.store.get(name) == (old and replace(old, verified=verified))
 
     @invariant()
     def a_version_keeps_its_verdict(self) -> None:

@@ -75,7 +75,7 @@ def test_the_printed_variables_can_be_pasted_whatever_the_paths(tmp_path: Path) 
     script = f"{export}; command -v safe; printenv DEMO SAFE_DEV_MEMORY"
     shown = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True).stdout
     assert shown.splitlines() == [str(safe), str(folder), str(folder.parent)]
-    assert "  safe rollout status demo/payments --wait" in lines
+    assert '  safe put demo/payments < "$DEMO/new.key"' in lines
     assert "SAFE_DEV_MEMORY" not in demo.how_to(cluster, folder, str(safe))
 
 

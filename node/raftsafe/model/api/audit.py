@@ -32,6 +32,9 @@ accept a new value. The `outcome` is `confirmed` if the applier has confirmed th
 applications may get the version because it has no new value. It is `waiting` if the version still waits, and `cause`
 then says why.
 
+`secret.verified`: The first workload with `verify` began to use the secret, or with `verified` false, the last one
+stopped. Each change of a verified secret gets a canary.
+
 `canary.admit`: With `wave` 1, the `pods` may now get the value, and with `wave` 2 all pods may. The canary's end has
 `passed` or `untried`, and `skipped` lists the workloads that were left out. `canary.undo` has a `cause` and a `reason`.
 A write that is undone at once also has `undone` and `warnings`.

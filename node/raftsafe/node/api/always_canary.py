@@ -1,68 +1,76 @@
-"""Adds a canary to the writes of a secret that has `always_canary`, as if their callers had asked for one.
+"""Adds a canary to the writes of a secret that is verified or has `always_canary`, as if their callers had asked.
 
-Nothing after that can tell the difference, so the attribute adds no stage to a canary, and no row to
-node/store/rules.py. node/store/canary_requirement.py has the store's part.
+So neither adds a stage to a canary, or a row to node/store/rules.py. node/store/canary_requirement.py has the store's
+part.
 """
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from raftsafe.model.api.answers_changes import CANARY_ADDED, AppliedSecret, ContentWarning, Written
 from raftsafe.model.api.requests import Declared, Patch, Put
 from raftsafe.model.errors import Rejected
+from raftsafe.model.levels import Level
 from raftsafe.node.store import commands
 from raftsafe.node.store.records import Record
 
-
-def is_required(record: Record | None) -> bool:
-    return record is not None and bool(record.attributes.always_canary)
+type Write = Put | Patch | Declared
 
 
-def lacks_canary(record: Record | None, body: Put | Patch | Declared) -> bool:
-    """Return whether the request needs a canary that it has not asked for. A new secret has nothing to protect."""
-    return record is not None and body.lacks_canary(record.attributes)
+def lacks_canary(record: Record | None, body: Write, wall_ms: int) -> bool:
+    """Return whether a new version needs a canary that its request has not asked for. A first one needs none."""
+    if record is None or body.canary or _skips_canary(body):
+        return False
+    return record.requires_canary(wall_ms, body)
 
 
-def as_required[Body: (Put, Patch, Declared)](record: Record | None, body: Body) -> Body:
-    """Return the request with the canary that the secret requires. Raises Rejected as `with_removal` does."""
-    body = with_removal(record, body)
-    if lacks_canary(record, body):
-        return replace(body, canary=True)
-    return body
+def _skips_canary(body: Write) -> bool:
+    return not isinstance(body, Declared) and body.no_canary
 
 
-def with_removal[Body: (Put, Patch, Declared)](record: Record | None, body: Body) -> Body:
-    """Return the request with a removal of `always_canary` as the store needs it: False, or None if it has no effect.
+def with_setting[Body: (Put, Patch, Declared)](record: Record | None, body: Body, level: int) -> Body:
+    """Return the request with its `always_canary` as a store at `level` needs it.
 
-    Raises Rejected for a put, and for a patch of fields. Generated clients send their defaults with each write, and
-    that must not end the protection.
+    Raises Rejected if a put, or a patch of fields, would end the protection. Generated clients send their defaults with
+    each write, so null in such a request also leaves false as it is.
     """
     if not body.removes_always_canary:
         return body
-    if not is_required(record):
-        return replace(body, always_canary=None)
+    stored = None if record is None else record.attributes.always_canary
     if isinstance(body, Put) or (isinstance(body, Patch) and body.fields):
-        raise Rejected(
-            "a write of values cannot turn always_canary off",
-            hint="use no_canary for one value, or turn always_canary off in a patch without fields",
-        )
-    return replace(body, always_canary=False)
+        is_verified = record is not None and record.verified
+        if stored or (stored is None and is_verified and body.always_canary is False):
+            raise Rejected(
+                "a write of values cannot turn always_canary off",
+                hint="use no_canary for one value, or turn always_canary off in a patch without fields",
+            )
+        if body.always_canary is None and level >= Level.PLANS:
+            return replace(body, always_canary=UNSET)
+    if level < Level.PLANS:  # such a store cannot keep false, which only removes true
+        return replace(body, always_canary=False if stored else None)
+    return body
 
 
-def with_no_canary(command: commands.Command, body: Put | Patch) -> commands.Command:
-    """Pass the request's `no_canary` on to the put that all pods get, for the history and the audit log."""
-    if not body.no_canary:
-        return command
+def with_reasons(command: commands.Command, record: Record | None, body: Write, *, added: bool) -> commands.Command:
+    """Do `part_with_reasons` for each part of the command."""
     if isinstance(command, commands.Batch):
-        return replace(command, changes=tuple(map(_skipping_canary, command.changes)))
-    if isinstance(command, commands.Put):
-        return _skipping_canary(command)
-    return command
+        parts = (part_with_reasons(part, record, body, added=added) for part in command.changes)
+        return replace(command, changes=tuple(parts))
+    return part_with_reasons(command, record, body, added=added) if isinstance(command, commands.Put) else command
 
 
-def _skipping_canary(part: commands.Part) -> commands.Part:
-    if isinstance(part, commands.Put) and not part.canary:
-        return replace(part, no_canary=True)
-    return part
+def part_with_reasons[Part: commands.Part](part: Part, record: Record | None, body: Write, *, added: bool) -> Part:
+    """Tell the store why a put has a canary or none. `added` says that no user has asked for one."""
+    if not isinstance(part, commands.Put):
+        return part
+    stored = None if record is None else record.attributes.always_canary
+    setting = stored if body.always_canary is UNSET else body.always_canary
+    return replace(
+        part,
+        no_canary=_skips_canary(body) and not part.canary,
+        is_implied=added and part.canary and not setting,
+        clears_always_canary=body.always_canary is None and stored is not None,
+    )
 
 
 def with_warning[Answer: (Written, AppliedSecret)](answer: Answer) -> Answer:
@@ -71,7 +79,8 @@ def with_warning[Answer: (Written, AppliedSecret)](answer: Answer) -> Answer:
     Only the leader finds out later whether a pod can test the value. A `safe` before 0.11.0 does not ask, and prints
     only this message, so the message must be true in any case.
     """
-    if answer.nothing_to_try or answer.untried or answer.undone:
+    has_warning = any(warning.code == CANARY_ADDED for warning in answer.warnings)
+    if has_warning or answer.nothing_to_try or answer.untried or answer.undone:
         return answer
     message = (
         "every new value of this secret is tried in a canary, so pods may keep the old one for now; "

@@ -279,12 +279,16 @@ def build_batch(
     match. Raises Rejected, for example if a secret is too large.
     """
     store = api.services.store
-    declared_and_stored = [(_as_required(api, secret, origin), store.get(secret.name)) for secret in declared]
-    changes = [
-        content_checks.mark_defects(_keeping_way_back(api, record, change), findings[secret.name], secret.fields)
-        for secret, record in declared_and_stored
-        for change in _commands_for(api, secret, record, origin, compare=readable is None or secret.name in readable)
-    ]
+    declared_and_stored = [(secret, store.get(secret.name)) for secret in declared]
+    changes = []
+    for asked, record in declared_and_stored:
+        secret = _as_required(api, asked, origin)
+        added = _is_canary_added(api, asked, record, origin)
+        for change in _commands_for(api, secret, record, origin, compare=readable is None or secret.name in readable):
+            marked = always_canary.part_with_reasons(
+                _keeping_way_back(api, record, change), record, secret, added=added
+            )
+            changes.append(content_checks.mark_defects(marked, findings[secret.name], secret.fields))
     # The batch is a conflict unless each secret was last changed at this log index. 0 means that it does not exist.
     expect = tuple((secret.name, 0 if record is None else record.index) for secret, record in declared_and_stored)
     return commands.Batch(**origin, expect=expect, changes=tuple(changes)) if changes else None
@@ -293,9 +297,21 @@ def build_batch(
 def _as_required(api: AdminApi, secret: Declared, origin: Origin) -> Declared:
     """Add the canary that the secret requires, except for safe-control, which must ask for it to follow its outcome."""
     record = api.services.store.get(secret.name)
-    if authorship.is_safe_control(origin["actor"], api.services.settings.namespace):
-        return always_canary.with_removal(record, secret)
-    return always_canary.as_required(record, secret)
+    secret = always_canary.with_setting(record, secret, api.services.store.level)
+    if not always_canary.lacks_canary(record, secret, commands.time_ms(origin)) or _is_by_safe_control(api, origin):
+        return secret
+    return replace(secret, canary=True)
+
+
+def _is_by_safe_control(api: AdminApi, origin: Origin) -> bool:
+    return authorship.is_safe_control(origin["actor"], api.services.settings.namespace)
+
+
+def _is_canary_added(api: AdminApi, secret: Declared, record: Record | None, origin: Origin) -> bool:
+    """Return whether no user is known to have asked for a canary. safe-control also asks for a required one."""
+    if secret.canary and not secret.pause and _is_by_safe_control(api, origin):
+        secret = replace(secret, canary=False)
+    return always_canary.lacks_canary(record, secret, commands.time_ms(origin))
 
 
 def _keeping_way_back(api: AdminApi, record: Record | None, change: commands.Part) -> commands.Part:
@@ -332,11 +348,11 @@ def _commands_for(
         if editor.needs_version(record, change):
             return [*editor.puts(record, Action.SET_ACCESS, editor.settings_edit(change))]
         return metadata_changes(secret, record, origin)
-    if always_canary.lacks_canary(record, secret):
+    if always_canary.lacks_canary(record, secret, commands.time_ms(origin)):
         # Only safe-control gets here. If it got a canary without knowing, it would report Ready at once, take the undo
         # for somebody's change, and write the wrong value again without end.
         hint = "add `canary: true` to the SafeSecret, or upgrade safe-control"
-        raise Rejected(f"{secret.name} requires a canary for every new value", hint=hint)
+        raise Rejected(f"{secret.name} requires a canary for every new value", code="conflict", hint=hint)
     puts = editor.puts(record, Action.APPLY_CANARY if secret.canary else Action.APPLY, edit)
     if secret.generate:
         # The audit line lists only the supplied fields as set, because the caller never sees the generated values.
@@ -356,7 +372,7 @@ def _shows_undo_to_end(api: AdminApi, secret: Declared, record: Record, origin: 
     canary = record.canary
     if canary is None or not canary.undone:
         return False
-    is_safe_control = authorship.is_safe_control(origin["actor"], api.services.settings.namespace)
+    is_safe_control = _is_by_safe_control(api, origin)
     # After the undo of its own values, a SafeSecret is applied again only when its spec has changed.
     if is_safe_control and canary.contents == "write" and authorship.is_from_safesecret(record, canary.version):
         return True
@@ -445,6 +461,13 @@ def _has_replaced_values(applied: AppliedSecret) -> bool:
     return applied.result == "updated" or (applied.result == "created" and applied.version > 1)
 
 
+def _has_got_canary(api: AdminApi, secret: Declared, record: Record | None, version: int) -> bool:
+    """Return whether `version` has a canary that was not declared. The local copy may or may not have it yet."""
+    if record is not None and record.version == version and record.canary is None and record.verdict is None:
+        return False  # it has replaced a value that had expired
+    return always_canary.lacks_canary(record, secret, api.services.clock.wall_ms())
+
+
 def _build_response(api: AdminApi, declared: Iterable[Declared], findings: Findings, result: dict[str, Any]) -> Applied:
     """Build the response from the batch's result, and record an audit line for each changed secret.
 
@@ -472,7 +495,7 @@ def _build_response(api: AdminApi, declared: Iterable[Declared], findings: Findi
             {"name": secret.name, "version": version, "result": outcome, **effects}, AppliedSecret
         )
         applied = content_checks.with_warnings(applied, findings[secret.name])
-        if _has_replaced_values(applied) and always_canary.lacks_canary(record, secret):
+        if _has_replaced_values(applied) and _has_got_canary(api, secret, record, version):
             applied = always_canary.with_warning(applied)
         results.append(applied)
     return Applied(index=result["index"], secrets=tuple(results))

@@ -79,6 +79,8 @@ def _secret_names(command: commands.Command) -> list[str]:
     """Return the names of the secrets that a command changes."""
     if isinstance(command, commands.Batch):
         return [change.name for change in command.changes]
+    if isinstance(command, commands.NoteVerified):  # the store finds that out again by itself
+        return []
     store_wide = commands.AddKey | commands.ReplaceKey | commands.Reseal | commands.RaiseLevel | commands.SetQuota
     return [] if isinstance(command, store_wide) else [command.name]
 

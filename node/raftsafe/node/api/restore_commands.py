@@ -172,7 +172,7 @@ class RestoreCommands:
         changing = {name for each in pending for name in _given_differences(fields, each, put.attributes)}
         if is_new or content.fields in pending or changing & _given_differences(fields, content.fields, put.attributes):
             attributes = replace(released.attributes, applier=put.attributes.applier)
-            attributes = attributes.with_always_canary(bool(put.attributes.always_canary))
+            attributes = attributes.with_always_canary(put.attributes.always_canary)
             return generated.Content(fields, released.rotation), Access(grants, attributes)
         declared = content if released is saved.settled else self._content_to_restore(released, recreated)
         return declared, Access(grants, put.attributes)
@@ -232,7 +232,7 @@ class RestoreCommands:
         It keeps its rotation settings (its `recipe`), for a rollback to it.
         """
         attributes = trial.recipe.over(NONE) if trial.rotation else NONE
-        attributes = attributes.with_always_canary(bool(trial.attributes.always_canary))
+        attributes = attributes.with_always_canary(trial.attributes.always_canary)
         put = self._build_put(origin, trial, self._open(trial), Access(grants, attributes))
         if not attributes.generate:
             return replace(put, held_back=True)
@@ -328,9 +328,12 @@ def _describe_declared(
 
 
 def _describe_lost_mark(name: str, existing: Record | None, restored: Attributes) -> tuple[str, ...]:
-    if existing is not None and existing.attributes.always_canary and not restored.always_canary:
+    setting = None if existing is None else existing.attributes.always_canary
+    if setting is None or setting == restored.always_canary:
+        return ()
+    if setting:
         return (f"it no longer requires a canary; to set that again: safe patch {name} --always-canary",)
-    return ()
+    return (f"it is no longer exempt from canaries; to set that again: safe patch {name} --always-canary no",)
 
 
 def _describe_applier(step: RestoreStep, existing: Record | None) -> tuple[str, ...]:

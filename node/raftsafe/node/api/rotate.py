@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from raftsafe.model.api.answers_changes import Written
 from raftsafe.model.api.requests import Nothing, Rotate
 from raftsafe.model.errors import Rejected
-from raftsafe.node.api import context
+from raftsafe.node.api import always_canary, context
 from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.store import commands, overlap
 from raftsafe.node.store.records import Record
@@ -28,12 +28,15 @@ async def rotate(api: AdminApi, call: Call[Rotate, Nothing]) -> Written:
     ctx.details |= {"force": body.force, "now": body.now}
     action = Action.ROTATE_NOW if body.now else Action.ROTATE_FORCE if body.force else Action.ROTATE
     seen_versions: set[int] = set()
+    begins_canary = False
 
     def build_command(origin: commands.Origin) -> commands.Command:
         """Build the next command from the local copy. After a conflict, this is called again.
 
         If several versions have been seen, another write came in between, and `force` is refused.
         """
+        nonlocal begins_canary
+        begins_canary = False
         record = api.get_record(name)
         seen_versions.add(record.version)
         fate = state_of(record).wait_fate(action)
@@ -48,9 +51,11 @@ async def rotate(api: AdminApi, call: Call[Rotate, Nothing]) -> Written:
             base = _without_provisional(record)
             step = next_step(encryptor, decryptor, clock, origin, base, starts=not body.force, forced=body.force)
         ctx.changes[name] = step.audit
+        begins_canary = isinstance(step.command, commands.Put) and step.command.canary
         return step.command
 
-    return await api.edit(call, build_command)
+    answer = await api.edit(call, build_command)
+    return always_canary.with_warning(answer) if begins_canary else answer
 
 
 def _version_awaiting_applier(record: Record, wall_ms: int) -> int:

@@ -10,6 +10,7 @@ which a patch and an apply accept.
 """
 
 import functools
+import hashlib
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -27,7 +28,7 @@ from raftsafe.model.errors import DECIDE_ANEW, Rejected, Retry
 from raftsafe.node.api import always_canary, auth, blank_fields, content_checks, context, repeats, secret_reads, values
 from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.certificates import checks
-from raftsafe.node.store import commands, effects
+from raftsafe.node.store import canary_requirement, commands, effects
 from raftsafe.node.store.commands import Origin
 from raftsafe.node.store.records import Record, Version
 from raftsafe.node.store.rotation import Rotation
@@ -42,20 +43,24 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
     store = api.services.store
     origin = api.origin(call)
     await _require_update_unless_new(api, call.name, call.body.if_version, origin["rid"])
-    # A plain put does not wait for the local copy. If that has missed `always_canary`, the store refuses the put.
-    if call.body.always_canary or always_canary.is_required(store.get(call.name)):
+    # A plain put does not wait for the local copy. If that has missed the need for a canary, the store refuses the put.
+    if isinstance(call.body.always_canary, bool) or canary_requirement.is_protected(store.get(call.name)):
         await api.wait_until_current()
     record = store.get(call.name)
-    gets_canary = always_canary.lacks_canary(record, call.body)
-    call.body = always_canary.as_required(record, call.body)
-    answer = await _put(api, call, origin)
-    if gets_canary and answer.version > 1:  # the retry of a put that created the secret finds a record too
+    call.body = always_canary.with_setting(record, call.body, store.level)
+    adds_canary = always_canary.lacks_canary(record, call.body, commands.time_ms(origin))
+    if adds_canary:
+        call.body = replace(call.body, canary=True)
+    answer = await _put(api, call, origin, record, adds_canary=adds_canary)
+    if adds_canary and answer.version > 1:  # the retry of a put that created the secret finds a record too
         return always_canary.with_warning(answer)
     return answer
 
 
-async def _put(api: AdminApi, call: Call[requests.Put, Nothing], origin: Origin) -> Written:
-    """Continue `put`, once the request says whether it has a canary."""
+async def _put(
+    api: AdminApi, call: Call[requests.Put, Nothing], origin: Origin, record: Record | None, *, adds_canary: bool
+) -> Written:
+    """Continue `put`, once the request says whether it has a canary, as decided from `record`."""
     name = call.name
     body = call.body
     if body.grants is not None:
@@ -74,7 +79,8 @@ async def _put(api: AdminApi, call: Call[requests.Put, Nothing], origin: Origin)
     findings = await values.check_write(api, name, body.fields, attributes, commands.time_ms(origin))
     findings += values.check_passwords(api, name, body.fields)
     if (body.overlap and body.applier) or ((body.overlap or body.canary) and await _has_applier(api, name)):
-        return content_checks.with_warnings(await _put_with_overlap(api, call, findings), findings)
+        answer = await _put_with_overlap(api, call, findings, adds_canary=adds_canary)
+        return content_checks.with_warnings(answer, findings)
     command = api.sealed_put(
         origin,
         name,
@@ -84,8 +90,10 @@ async def _put(api: AdminApi, call: Call[requests.Put, Nothing], origin: Origin)
         attributes=attributes,
         canary=body.canary,
     )
-    if body.pause or body.no_canary:
-        command = replace(command, pause=body.pause, no_canary=body.no_canary)
+    if body.canary or body.no_canary:
+        command = always_canary.part_with_reasons(replace(command, pause=body.pause), record, body, added=adds_canary)
+    elif canary_requirement.is_protected(record):  # its value has expired
+        command = canary_requirement.built_from(record, command)
     command = content_checks.mark_defects(command, findings, body.fields)
     requests.check_grants(body.grants)
     del body  # see `_commit_put`
@@ -104,7 +112,31 @@ async def _commit_put(api: AdminApi, call: Call[requests.Put, Nothing], command:
     # Drop the plaintext, so that it does not stay in memory while the cluster commits.
     call.forget_body()
     command = guard.keeping_way_back(command)
-    return await api.commit(command)
+    try:
+        return await api.commit(command)
+    except Rejected as error:
+        if error.code != "conflict":
+            raise
+        if (tried := await _with_missed_canary(api, command)) is None:
+            raise
+    return always_canary.with_warning(await api.commit(tried))
+
+
+async def _with_missed_canary(api: AdminApi, put: commands.Put) -> commands.Put | None:
+    """Return a refused put with a canary, if the secret has just come to require one, as when a pod has connected.
+
+    The canary of a secret with an applier is built from the plaintext, so its writer must send the request again.
+    """
+    rid = hashlib.blake2b(put.rid, digest_size=commands.RID_SIZE).digest()  # the first ID keeps its refusal
+    if api.services.store.answered(rid) is not None:  # a retry of the whole request
+        return replace(put, rid=rid)
+    if put.canary or put.no_canary or put.if_version == 0 or put.attributes.always_canary is False:
+        return None
+    await api.wait_until_current()
+    record = api.services.store.get(put.name)
+    if record is None or not canary_requirement.is_missed(record, put) or record.attributes.applier:
+        return None
+    return replace(put, rid=rid, canary=True, is_implied=not record.attributes.always_canary)
 
 
 def _attributes_to_write(body: requests.Put) -> Attributes:
@@ -124,7 +156,7 @@ async def _has_applier(api: AdminApi, name: str) -> bool:
 
 
 async def _put_with_overlap(
-    api: AdminApi, call: Call[requests.Put, Nothing], findings: list[checks.Finding]
+    api: AdminApi, call: Call[requests.Put, Nothing], findings: list[checks.Finding], *, adds_canary: bool
 ) -> Written:
     """Put a secret that has or gets an applier, without invalidating the values that applications still use.
 
@@ -147,13 +179,13 @@ async def _put_with_overlap(
     def build_command(origin: Origin) -> commands.Command | None:
         """Build the put from the secret as it is stored now. `api.edit` calls this again after a conflict."""
         record = api.services.store.get(name)
-        # `always_canary` may have been set since this request began.
-        has_canary = body.canary or always_canary.lacks_canary(record, body)
-        action = Action.PUT_CANARY if has_canary else Action.PUT
+        # The secret may have come to require a canary since this request began.
+        added = adds_canary or always_canary.lacks_canary(record, body, commands.time_ms(origin))
+        action = Action.PUT_CANARY if body.canary or added else Action.PUT
         editor = api.editor(origin, name, body.grants, body.pause)
         command = editor.command(record, action, replace_contents, body.if_version)
         marked = content_checks.mark_defects(command, findings, body.fields)
-        return guard.adjust(always_canary.with_no_canary(marked, body))
+        return guard.adjust(always_canary.with_reasons(marked, record, body, added=added))
 
     guard = values.RepeatGuard(api, name)
     return guard.report(await api.edit(call, build_command, body.if_version))
@@ -328,7 +360,7 @@ def _target_with_overlap(record: Record, body: _Rollback) -> _Target | None:
     if not body.with_grants:
         target = _Target(old, attributes_after_rollback(record, old))
     elif old.access is not None:
-        target = _Target(old, old.access.attributes, old.access.grants)
+        target = _Target(old, old.access.attributes.or_always_canary(record.attributes), old.access.grants)
     else:
         return None
     return target if target.attributes.applier and target.attributes.overlap else None

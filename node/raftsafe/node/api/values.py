@@ -205,27 +205,31 @@ async def patch(api: AdminApi, call: Call[Patch, Nothing]) -> Written:
     body = call.body
     guard = RepeatGuard(api, call.name)
     findings: list[checks.Finding] | None = None
+    adds_canary = False
 
     async def build_command(origin: Origin) -> commands.Command | None:
         """Build the patch from the local copy, and keep the findings of its certificate checks for the response."""
-        nonlocal findings
+        nonlocal findings, adds_canary
         record = api.get_record(name)
-        command, fields = _build_patch(api, name, always_canary.as_required(record, body), origin)
+        request = always_canary.with_setting(record, body, api.services.store.level)
+        lacks_canary = always_canary.lacks_canary(record, request, commands.time_ms(origin))
+        command, fields = _build_patch(api, name, replace(request, canary=True) if lacks_canary else request, origin)
+        adds_canary = lacks_canary and bool(fields)
         attributes = body.over(api.get_record(name).attributes)  # during a canary, those of the version on trial
         findings = await check_write(api, name, fields, attributes, commands.time_ms(origin)) if fields else []
         findings += check_passwords(api, name, {field: value for field, value in body.fields.items() if value})
         if command is None:
             return None
-        command = always_canary.with_no_canary(command, body)
+        command = always_canary.with_reasons(command, record, request, added=adds_canary)
         return guard.adjust(content_checks.mark_defects(command, findings, body.fields))
 
     answer = guard.report(await api.edit(call, build_command, body.if_version))
     if findings is None:  # a retry, for which the store already had a result
         findings = await check_stored(api, name, answer.version, body) if body.fields else []
+        lacks_canary = always_canary.lacks_canary(api.services.store.get(name), body, api.services.clock.wall_ms())
+        adds_canary = lacks_canary and bool(body.fields)
     answer = content_checks.with_warnings(answer, findings)
-    if always_canary.lacks_canary(api.services.store.get(name), body):
-        return always_canary.with_warning(answer)
-    return answer
+    return always_canary.with_warning(answer) if adds_canary else answer
 
 
 async def check_write(
@@ -269,7 +273,8 @@ def _fields_to_compare(api: AdminApi, name: str, content: Version | Record) -> F
 def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple[commands.Command | None, Fields]:
     """Return the command that patches the secret as it is in the local copy, and the newest fields that it writes.
 
-    There is no command if the patch repeats what is on trial.
+    There is no command if the patch repeats what is on trial. `body.canary` applies if the patch changes any field,
+    also through rotation settings.
     """
     record = api.get_record(name)
     blank_fields.check(record, body, functools.partial(decrypt_version, api, name))
@@ -328,7 +333,7 @@ def _repeats_trial(api: AdminApi, record: Record, body: Patch) -> bool:
     """Return whether a patch asks only for what the running canary already tries."""
     if not body.canary or record.trying is None or repeats.lacks_pause(record, body.pause):
         return False
-    if body.if_version not in (None, record.version):
+    if body.if_version not in (None, record.version) or not (body.fields or _names_layout_on_trial(record, body)):
         return False
     stored = _fields_to_compare(api, record.name, record)
     if stored is None or body.over(record.attributes) != record.attributes:
@@ -338,6 +343,12 @@ def _repeats_trial(api: AdminApi, record: Record, body: Patch) -> bool:
         field in removed if value is None else field in stored and _digest(stored[field]) == _digest(value)
         for field, value in body.fields.items()
     )
+
+
+def _names_layout_on_trial(record: Record, body: Patch) -> bool:
+    """Return whether the patch has rotation settings that decide on fields, and the version on trial has others."""
+    has_layout = body.generate is not UNSET or body.overlap is not UNSET
+    return has_layout and dict(record.fields).keys() != dict(record.settled().fields).keys()
 
 
 def _check_expiry_follows_schedule(record: Record, change: Attributes) -> None:

@@ -47,6 +47,7 @@ def secret(
         no_canary=record.no_canary or UNSET,
         rotation=visible_rotation or UNSET,
         applying=applying(record, wall_ms),
+        verified=record.verified,
     )
 
 

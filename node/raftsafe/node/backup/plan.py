@@ -328,9 +328,9 @@ def _merged_access(stored: Record, saved: Access, other_value: bool) -> Access:
 
 
 def _with_safeguards(access: Access, saved: Access) -> Access:
-    """Return `access` with the backup's `always_canary`, and with its applier unless `access` has one."""
-    if saved.attributes.always_canary:
-        access = Access(access.grants, access.attributes.with_always_canary(True))
+    """Return `access` with the backup's `always_canary` and its applier, each unless `access` has its own."""
+    if access.attributes.always_canary is None:
+        access = Access(access.grants, access.attributes.with_always_canary(saved.attributes.always_canary))
     if access.attributes.applier or not saved.attributes.applier:
         return access
     return Access(access.grants, Attributes(applier=saved.attributes.applier).over(access.attributes))

@@ -15,5 +15,6 @@ old one. Pods are named as namespace/name, and workloads as namespace/Kind/name.
     order.py      relates the canaries that need the same workload
     conclude.py   builds the verdict of a version that settles
     commands.py   turns a decision into a command, an audit event and a log line
+    verified.py   stores which secrets a workload verifies, with verifying_workloads.py, so that their writes are tried
     consumers.py  tells users how the workloads of a secret are configured
 """

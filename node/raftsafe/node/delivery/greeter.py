@@ -23,6 +23,7 @@ from raftsafe.node.delivery.hub_runner import HubRunner
 from raftsafe.node.delivery.refusals import OVER_LIMIT_RETRY_MS, Refusals
 from raftsafe.node.delivery.roster import Roster
 from raftsafe.node.delivery.subscriber import Subscription
+from raftsafe.node.delivery.verifiers import Verifier
 from raftsafe.node.tokens.verify import Workload
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names, reasons
@@ -44,6 +45,9 @@ value stays in the pod. A refused sidecar keeps its files too, but the operator 
 SETTLE_POLL_SECONDS = 0.05
 TIMEOUT_GRACE_SECONDS = 0.5
 """How long a wait may exceed its own timeout before it is cancelled."""
+
+
+NoteVerifier = Callable[[Verifier], Awaitable[None]]
 
 
 class HelloCheck:
@@ -188,7 +192,9 @@ class Greeter:
         refusals: Refusals,
         limits: Limits,
         is_large_store: Callable[[], bool],
+        note_verifier: NoteVerifier | None = None,
     ) -> None:
+        self._note_verifier = note_verifier
         self._node = node
         self._is_large_store = is_large_store
         self._check = check
@@ -265,6 +271,10 @@ class Greeter:
             self.counters["behind"] += 1
             self._runner.record_refusal(self._subscription(connection, identity, hello), hello.index, error.code)
             self._refusals.unavailable(connection, error.message, error.hint, AHEAD_RETRY_MS, error.code)
+        if hello.verifies and not connection.ended:
+            verifier = self._subscription(connection, identity, hello).verifier
+            if verifier is not None and self._note_verifier is not None:
+                await self._note_verifier(verifier)
         if not connection.ended:
             self._welcome(connection, identity, hello, version)
 

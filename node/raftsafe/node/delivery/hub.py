@@ -26,6 +26,7 @@ from raftsafe.node.delivery.secret_frames import SecretFrames
 from raftsafe.node.delivery.shares import Shares
 from raftsafe.node.delivery.subscriber import Action, Close, Subscriber, Subscription
 from raftsafe.node.delivery.subscriber_sync import MAX_QUEUED_BYTES, SubscriberSync
+from raftsafe.node.delivery.verifiers import Verifiers
 from raftsafe.node.delivery.volume_planner import VolumePlanner
 from raftsafe.node.store.changes import Change
 from raftsafe.node.store.records import Record
@@ -51,7 +52,7 @@ class Hub(SubscriberRegistry):
         queue_limit: int = MAX_QUEUED_BYTES,
         cache_limit: int = MAX_CACHED_BYTES,
     ) -> None:
-        super().__init__(source, node)
+        super().__init__(source, node, Verifiers(source.get, self._own_names))
         self._queue_limit = queue_limit
         self._grants = GrantIndex()  # the grants of every secret, as last indexed
         self._wide = WideGrants()  # long lists of grants, cached as sets
@@ -134,6 +135,10 @@ class Hub(SubscriberRegistry):
         """Return the names of the secrets that are granted to a workload, whether or not they are valid now."""
         self.update_index()
         return self._grants.granted_names(namespace, serviceaccount)
+
+    def _own_names(self, namespace: str, serviceaccount: str) -> set[str]:
+        self.update_index()
+        return self._grants.own_names(namespace, serviceaccount)
 
     def claimed_versions(self, subscription: Subscription) -> Iterator[tuple[str, int]]:
         """Yield the versions that a client claims to have, but only of secrets that it is granted. It may have made up

@@ -7,6 +7,7 @@ from raftsafe.node.delivery.indexes import MultiMap
 from raftsafe.node.delivery.orphans import ServedPod
 from raftsafe.node.delivery.receipts import Departed, Receipt
 from raftsafe.node.delivery.subscriber import Subscriber
+from raftsafe.node.delivery.verifiers import Verifiers
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
 
@@ -14,7 +15,7 @@ from raftsafe.node.store.store import Store
 class SubscriberRegistry:
     """The subscribers by ID, by grant and by secret. The hub extends it with the scheduling of their deliveries."""
 
-    def __init__(self, source: Store, node: str) -> None:
+    def __init__(self, source: Store, node: str, verifiers: Verifiers) -> None:
         self._source = source
         self._node = node
         self._subscribers: dict[int, Subscriber] = {}
@@ -29,6 +30,7 @@ class SubscriberRegistry:
         """The keys of each subscriber in `_by_kept`."""
         self._departed = Departed()  # the last receipts of disconnected sidecars
         self._last_id = 0
+        self.verifiers = verifiers
 
     def __len__(self) -> int:
         return len(self._subscribers)
@@ -95,6 +97,8 @@ class SubscriberRegistry:
         self._departed.forget(subscriber.namespace, subscriber.serviceaccount, subscriber.pod)
         self._subscribers[subscriber.id] = subscriber
         self._by_key[subscriber.key] = subscriber.id
+        if subscriber.verifier is not None:
+            self.verifiers.add(subscriber.verifier)
         index, keys = self._index_for(subscriber)
         for key in keys:
             index.add(key, subscriber.id)
@@ -115,6 +119,8 @@ class SubscriberRegistry:
             index.remove(key, subscriber_id)
         for name in self._kept_at_start.pop(subscriber_id, ()):
             self._by_kept.remove(name, subscriber_id)
+        if subscriber.verifier is not None:
+            self.verifiers.remove(subscriber.verifier)
         if subscriber.volume is not None:
             subscriber.volume.close()
         self._departed.put(subscriber.receipt(self._node), wall_ms, left)

@@ -22,7 +22,7 @@ from raftsafe.node.base.histogram import Histogram
 from raftsafe.node.base.listener.acceptor import Acceptor
 from raftsafe.node.delivery.connection import Connection, Limits
 from raftsafe.node.delivery.first_set import FirstSet, Gate
-from raftsafe.node.delivery.greeter import Greeter, HelloCheck
+from raftsafe.node.delivery.greeter import Greeter, HelloCheck, NoteVerifier
 from raftsafe.node.delivery.heartbeat import Heartbeat
 from raftsafe.node.delivery.hub import Hub
 from raftsafe.node.delivery.hub_runner import HubRunner
@@ -93,6 +93,7 @@ class DeliveryServer:
         confirm: Callable[[float], Awaitable[bool]] = always_up_to_date,
         revocations: Revocations | None = None,
         gate: Gate | None = None,
+        note_verifier: NoteVerifier | None = None,
     ) -> None:
         """Assemble the listener. It learns the state of the node through these functions:
 
@@ -106,6 +107,7 @@ class DeliveryServer:
         - `inherits(store)` returns whether this store was restored from that one.
         - `confirm(timeout)` returns whether this node has applied everything that was committed.
         - `gate(workload, hello)` raises Retry while a new pod must wait for a canary.
+        - `note_verifier(verifier)` is awaited before a sidecar with a check is welcomed.
         """
         self._host = host
         self._wanted_port = port
@@ -131,7 +133,15 @@ class DeliveryServer:
         """Whether all nodes together have so many pods that new streams are slow. members.py sets it."""
         first_set = FirstSet(confirm, stale, clock, hub.is_applier, gate)
         self._greeter = Greeter(
-            node, check, first_set, self._runner, self._roster, self._refusals, limits, lambda: self.is_large_store
+            node,
+            check,
+            first_set,
+            self._runner,
+            self._roster,
+            self._refusals,
+            limits,
+            lambda: self.is_large_store,
+            note_verifier,
         )
         self._settle_until = 0.0
         """Until this monotonic time after its start, a stale node lets new sidecars wait while it catches up."""

@@ -13,6 +13,7 @@ from msgspec import Struct
 from raftsafe.node.delivery import policy
 from raftsafe.node.delivery.ranking import NO_SHARE
 from raftsafe.node.delivery.receipts import Receipt
+from raftsafe.node.delivery.verifiers import Verifier
 from raftsafe.node.delivery.volume_budget import VolumeBudget
 from raftsafe.node.store.records import Record
 from raftsafe.sidecar.wire import messages as m
@@ -79,6 +80,13 @@ class Subscription:
     """When each version in `have` was written, as far as the sidecar knows."""
     doubtful_after_ms: int | None = None
     """If it does not know, a version that the store has written after this time may differ from the pod's."""
+
+    @property
+    def verifier(self) -> Verifier | None:
+        """What its check covers, or None without a check. An init container runs none."""
+        if not self.verifies or self.mode == "init":
+            return None
+        return Verifier(self.namespace, self.serviceaccount, self.want, self.named, self.excluded)
 
 
 class Send(Struct, frozen=True, gc=False):
@@ -192,6 +200,7 @@ class Subscriber:
         "trials",
         "tries_at_startup",
         "unanswered_syncs",
+        "verifier",
         "verifies",
         "versions",
         "volume",
@@ -212,6 +221,7 @@ class Subscriber:
         self.tries_at_startup = subscription.tries_at_startup
         self.notify_kind = subscription.notify_kind
         self.verifies = subscription.verifies
+        self.verifier = subscription.verifier
         self.holds = subscription.holds
         self.instance = subscription.instance
         self.agent = subscription.agent

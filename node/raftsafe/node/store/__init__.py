@@ -10,7 +10,7 @@ derived from them.
     plan.py         defines the plan of a canary, and verdict.py its end; findings.py and verdict_lookup.py read them
     interim.py      keeps both in the older columns, until the level has risen after an upgrade
     authors.py      defines who is recorded as the author of a version
-    canary_requirement.py   keeps `always_canary` with a secret
+    canary_requirement.py   keeps `always_canary` and `verified` with a secret
     proposing.py    checks a command before it enters the log; quotas.py limits each namespace
     columns.py      derives the stored form, for command_bytes.py and snapshot.py; levels.py versions it
 

@@ -138,6 +138,8 @@ class Canary(Stored, frozen=True):
     """Read it as `plan`."""
     had_admitted: Annotated[bool, since_level(Level.PLANS)] = False
     """It has continued with an edited version, and pods may have the earlier one."""
+    is_implied: Annotated[bool, since_level(Level.PLANS)] = False
+    """Nobody has asked for it. It began because the secret was verified."""
 
     @property
     def plan(self) -> Plan | None:

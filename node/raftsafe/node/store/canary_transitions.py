@@ -71,13 +71,13 @@ def begin(old: Record, put: c.Put, index: int, level: int) -> Canary | None:
     running = old.trying
     contents = _contents(running, put.purpose) if level >= Level.CHANGE_RULES else ""
     pause = _pause(running, put)
+    is_implied = running.is_implied if running is not None and put.purpose == "continue" else put.is_implied
     # Take over the running canary with its pods. Service accounts must be admitted again for the new version.
     if running is not None and (running.wave < Wave.ALL_PODS or put.purpose in ("join", "continue")):
-        running = replace(running.without_restarts(), unchecked=())
+        running = replace(running.without_restarts(), unchecked=(), is_implied=is_implied)
         return replace(running, version=version, index=index, since_ms=put.t, contents=contents, pause=pause)
-    return Canary(
-        version, old.version, old.attributes, index, put.t, rotation=old.rotation, contents=contents, pause=pause
-    )
+    canary = Canary(version, old.version, old.attributes, index, put.t, rotation=old.rotation)
+    return replace(canary, contents=contents, pause=pause, is_implied=is_implied)
 
 
 def _pause(running: Canary | None, put: c.Put) -> Pause:

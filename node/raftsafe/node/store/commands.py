@@ -169,7 +169,11 @@ class Put(_Named, frozen=True, kw_only=True, omit_defaults=True, tag="put"):
     untouched: Annotated[FieldBits, since_level(Level.AUTHORS)] = 0
     """The fields that a patch has copied from the version `if_version`."""
     no_canary: Annotated[bool, since_level(Level.ALWAYS_CANARY)] = False
-    """The caller wants all pods to get it at once, even if the secret has `always_canary`."""
+    """The caller wants all pods to get it at once, even if the secret requires a canary."""
+    is_implied: Annotated[bool, since_level(Level.PLANS)] = False
+    """It has a canary only because the secret is verified."""
+    clears_always_canary: Annotated[bool, since_level(Level.PLANS)] = False
+    """Without this or `restore`, a put whose attributes have no `always_canary` keeps the current one."""
 
     def __post_init__(self) -> None:
         """Reject contradictory options, and sort fields and grants. The conditions skip the work for the common put."""
@@ -354,6 +358,14 @@ class NoteApplier(_Named, frozen=True, kw_only=True, tag="note_applier"):
     cause: Cause = ""
 
 
+class NoteVerified(_Base, frozen=True, kw_only=True, tag="note_verified"):
+    """Records whether a workload verifies these secrets. A name without a record is skipped."""
+
+    since: ClassVar[int] = Level.PLANS
+    names: Annotated[tuple[Name, ...], Meta(min_length=1, max_length=MAX_BATCH)]
+    verified: bool
+
+
 class AddKey(_Base, frozen=True, kw_only=True, tag="add_key"):
     """Adds a data key, wrapped by the root key. The first to add a generation wins; any other gets a conflict."""
 
@@ -432,7 +444,7 @@ class Batch(_Base, frozen=True, kw_only=True, tag="batch"):
 
 Single = Part | Delete | Undelete | Rollback | Admit | Advance | Settle | Resume | Undo | NoteRotation | NoteApplier
 """A command that changes one record and keeps it."""
-Command = Single | Purge | AddKey | ReplaceKey | Reseal | RaiseLevel | SetQuota | Batch
+Command = Single | Purge | NoteVerified | AddKey | ReplaceKey | Reseal | RaiseLevel | SetQuota | Batch
 
 
 def parts_of[Kind: Command](command: Kind | Batch) -> tuple[Kind | Part, ...]:

@@ -35,7 +35,7 @@ def undo_if_defective(old: Record | None, record: Record, command: c.Single, lim
             stored = verdict if level >= Level.PLANS else None
             return replace(record, deleted=True, mark=UNDONE, canary=canary, verdict=stored)
         # The secret was deleted. Give it a canary, so that the undo below returns it to the deleted version.
-        attributes = old.attributes.with_always_canary(bool(record.attributes.always_canary))
+        attributes = old.attributes.with_always_canary(record.attributes.always_canary)
         canary = replace(canary, before=old.version, attributes=attributes, rotation=old.rotation)
         record = replace(record, mark="", canary=canary)
     # The undo writes a new version, which waits for the applier like any other.

@@ -41,7 +41,10 @@ def _gap(participant: Participant) -> Gap | None:
 
 
 def on_promotion(canary: Canary, by: str) -> Passed | Untried:
-    """Return the verdict of a canary that a user ends early. It has passed only if its version was released."""
+    """Return the verdict of a canary that a user ends early. It passes only if a check or a probe has released it."""
     plan = canary.plan or Plan()
     untested = gaps(canary, plan)
-    return Passed(proved, untested) if (proved := proofs(plan)) else Untried(Waiver.PROMOTED, by, untested)
+    proved = proofs(plan)
+    if any(proof.evidence in (Evidence.CHECK, Evidence.PROBE) for proof in proved):
+        return Passed(proved, untested)
+    return Untried(Waiver.PROMOTED, by, untested)

@@ -72,4 +72,4 @@ def reseal(state: State, command: c.Reseal, index: int) -> Outcome:
         else:
             continue
         replaced_count += 1
-    return Outcome(encode_success("", replaced_count, index), resealed=tuple(records.values()))
+    return Outcome(encode_success("", replaced_count, index), unannounced=tuple(records.values()))

@@ -26,8 +26,8 @@ class Outcome(Struct, frozen=True, gc=False):
     """The data key to set: (generation, wrapped key)."""
     level: tuple[int, str] | None = None
     """The new storage level, and the first release that reads it."""
-    resealed: tuple[Record, ...] = ()
-    """Records whose only change is their encryption, so that nobody is notified."""
+    unannounced: tuple[Record, ...] = ()
+    """Records whose only change is their encryption or `verified`, so that nobody is notified."""
     quotas: Quotas | None = None
     """The new limits of all namespaces."""
 

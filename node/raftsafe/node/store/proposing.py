@@ -21,7 +21,7 @@ _NO_ACCOUNT: Final = "raftsafe/plan"
 """Fills a required column. It admits nobody, because its entries name no pod."""
 _REMOVALS: Final = (c.Revoke, c.Delete, c.Purge, c.Undo)
 _UPKEEP: Final = (
-    *(c.Admit, c.Advance, c.Settle, c.Resume, c.NoteRotation, c.NoteApplier),
+    *(c.Admit, c.Advance, c.Settle, c.Resume, c.NoteRotation, c.NoteApplier, c.NoteVerified),
     *(c.AddKey, c.ReplaceKey, c.RaiseLevel, c.SetQuota),
 )
 """These are small, and a store needs them to start, or to finish what it has begun."""

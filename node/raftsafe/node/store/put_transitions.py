@@ -48,12 +48,15 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
         attributes, rotation = _settings(old, command, level)
     if old is not None and old.attributes is not NONE:
         attributes = _with_inherited(old, command, attributes, level)
+    if attributes is not NONE:
+        attributes = canary_requirement.as_stored(attributes, level)
     # A new secret gets no canary, because it has no version that the other pods could keep.
     if command.canary and old is not None:
         old = _without_replaced_canary(old, command, attributes, index, limits, level)
         canary = canaries.begin(old, command, index, level)
     keeps_grants = command.grants is None
-    skips_canary = command.no_canary and bool(attributes.always_canary)
+    verified = old is not None and old.verified
+    skips_canary = command.no_canary and attributes.requires_canary(verified=verified)
     return Record(
         name=command.name,
         # After a purge, the numbers continue above the highest version that the name has had.
@@ -82,6 +85,7 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
         untouched=command.untouched,
         no_canary=skips_canary,
         verdict=_waiver(command, level, skips_canary=skips_canary),
+        verified=verified,
     )
 
 

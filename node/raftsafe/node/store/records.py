@@ -15,7 +15,7 @@ from typing import Annotated, Final, Literal
 
 from msgspec.structs import force_setattr, replace
 
-from raftsafe.model.attributes import Attributes
+from raftsafe.model.attributes import KEPT, Attributes
 from raftsafe.model.basic import WHY_NOT_KEPT, Count, Grant, Mark, Millis, Name, Positive, since_level
 from raftsafe.model.levels import Level
 from raftsafe.node.store.applier import Applying
@@ -197,6 +197,8 @@ class Record(Stored, frozen=True):
     """The current version is UNTRIED because its writer has skipped the canary that the secret requires."""
     verdict: Annotated[Verdict | None, since_level(Level.PLANS)] = None
     """How the canary of the current version has ended. Read it through verdict_lookup.py, which knows every level."""
+    verified: Annotated[bool, since_level(Level.PLANS)] = False
+    """A workload of its namespace uses it, and has `verify`. This changes without a new `index`."""
 
     def __post_init__(self) -> None:
         """Compute `weight`."""
@@ -224,6 +226,14 @@ class Record(Stored, frozen=True):
     @property
     def access(self) -> Access:
         return Access(self.grants, self.attributes)
+
+    def requires_canary(self, wall_ms: int, change: Attributes = KEPT) -> bool:
+        """Return whether a new version gets a canary unasked, if its write makes this `change` to the attributes.
+
+        A value that has expired serves no pod, so there is nothing to protect.
+        """
+        is_required = change.over(self.attributes).requires_canary(verified=self.verified)
+        return is_required and not self.settled().attributes.has_expired(wall_ms)
 
     @property
     def provisional(self) -> bool:

@@ -89,7 +89,8 @@ class State:
 
     __slots__ = (
         "answered", "author_bytes", "canaries", "floor", "index", "keys", "level", "live", "names", "quotas", "records",
-        "release", "rotations", "skipped", "tombstone_chars", "tombstones", "usage", "weight", "with_applier",
+        "release", "rotations", "skipped", "tombstone_chars", "tombstones", "usage", "verified", "weight",
+        "with_applier",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -111,6 +112,8 @@ class State:
         """The entries of `Record.skipped` in all records."""
         self.with_applier: set[str] = set()
         """The names of the records with an applier: a workload that makes another system accept each new version."""
+        self.verified: set[str] = set()
+        """The names of the records that a workload verifies."""
         self.tombstones: dict[str, int] = {}
         """The highest version of each purged name, oldest first."""
         self.tombstone_chars = 0
@@ -159,6 +162,10 @@ class State:
                 self.rotations.discard(record.name)
             if old.attributes.applier:
                 self.with_applier.discard(record.name)
+            if old.verified:
+                self.verified.discard(record.name)
+        if record.verified:
+            self.verified.add(record.name)
         if record.attributes.applier:
             self.with_applier.add(record.name)
         if record.rotation is not None:
@@ -183,6 +190,7 @@ class State:
         self.canaries.discard(name)
         self.rotations.discard(name)
         self.with_applier.discard(name)
+        self.verified.discard(name)
         self.skipped -= len(old.skipped)
         namespace = namespace_of(name)
         if (remaining := self.usage.pop(namespace).after(old, None)).secrets:

@@ -11,7 +11,7 @@ otherwise silently diverge.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Set
 from typing import Final
 
 from msgspec.structs import replace
@@ -88,6 +88,7 @@ class Store:
         - add_key and replace_key have no name, and the generation as "version".
         - reseal has no name, and the number of replaced values as "version".
         - batch has no name, version 0, and "changed": (name, version, created|updated|changed) for each secret.
+        - note_verified has the same keys as batch.
         - put can have "window_cleared", "untried" if its canary was skipped, and "pruned" if older versions were
           dropped.
         - From level CHANGE_RULES, results have the keys of effects.py.
@@ -149,7 +150,7 @@ class Store:
                 self._note_pruned(record)
             self._state.put(record)
             self._changes.changed(record.name, index)
-        for record in outcome.resealed:
+        for record in outcome.unannounced:
             self._state.put(record)
         if outcome.purged is not None:
             self._state.purge(outcome.purged, self._limits.tombstones)
@@ -287,6 +288,11 @@ class Store:
     def canaries(self) -> list[Record]:
         """Return the secrets whose canary is running or was undone."""
         return [self._state.records[name] for name in self._state.canaries]
+
+    @property
+    def verified(self) -> Set[str]:
+        """The names of the secrets that a workload verifies."""
+        return self._state.verified
 
     def generated(self) -> list[Record]:
         """Return the secrets that have generated fields, deleted ones included."""

@@ -63,6 +63,8 @@ def decide(state: State, command: c.Command, index: int, limits: Limits) -> Outc
             return Outcome(encode_success("", max(command.level, state.level), index), level=new_level)
         if isinstance(command, c.SetQuota):
             return Outcome(encode_success("", 0, index), quotas=quotas.with_limits(state.quotas, command.limits))
+        if isinstance(command, c.NoteVerified):
+            return canary_requirement.note_verified(state, command, index)
         if isinstance(command, c.Batch):
             return _decide_batch(state, command, index, limits)
         if isinstance(command, c.Purge):
@@ -432,6 +434,8 @@ def _revoke(record: Record, command: c.Revoke, index: int, level: int) -> Record
 
 def _patch(record: Record, command: c.PatchMeta, index: int, level: int) -> Record:
     """Apply a change of attributes, also to a running canary and to the rotation schedule. Raises Rejected."""
+    if command.attributes.always_canary is False and level < Level.PLANS:  # it only removes the attribute
+        command = replace(command, attributes=replace(command.attributes, always_canary=None))
     attributes = merge(record.attributes, command.attributes, record.name)
     canary = canaries.patch(record, command, level)
     kept, kept_trial = (appliers.patch(older, record, command) for older in (record.kept, record.kept_trial))
@@ -473,9 +477,7 @@ def _roll_back(record: Record, command: c.Rollback, index: int, limits: Limits, 
         if old.access is None:
             message = f"the grants of version {command.to} of {record.name} were not saved: no restore replaced it"
             raise refusal("conflict", message, "roll back without grants, then use `safe grant` and `safe revoke`")
-        attributes = old.access.attributes
-        if record.attributes.always_canary:  # it may have been set since the restore
-            attributes = attributes.with_always_canary(True)
+        attributes = old.access.attributes.or_always_canary(record.attributes)  # it may have been set since
         reverted = _close_grants(replace(reverted, grants=old.access.grants, attributes=attributes))
     elif level >= Level.CHANGE_RULES:
         reverted = replace(reverted, attributes=rotations.attributes_after_rollback(record, old))

@@ -50,6 +50,11 @@ async def fail(api: Any, verdict: Undone, why: str) -> dict[str, Any]:
     return await _commit(api, commands.Undo(**_origin(api), name=NAME, why=why, verdict=stored))
 
 
+async def note_verified(api: Any, *, verified: bool = True) -> dict[str, Any]:
+    """Store that a workload verifies the secret, or that none does."""
+    return await _commit(api, commands.NoteVerified(**_origin(api), names=(NAME,), verified=verified))
+
+
 async def admit(api: Any, wave: int, **more: Any) -> dict[str, Any]:
     """Take a step as the leader of 0.11.0 did."""
     index = api.node.store.get(NAME).index

@@ -102,7 +102,7 @@ def after_step(record: Record, stored: Fields, fresh: Fields, t: int) -> Content
     rotation = record.rotation
     attributes = record.attributes
     assert rotation is not None
-    canary = attributes.tries_rotations
+    canary = attributes.tries_rotations or record.requires_canary(t)
     rotation_after = Rotation(rotation.rotated_ms, provisional=rotation.provisional)
     if not attributes.overlap:
         fields = without_companions({**stored, **fresh}, attributes)

@@ -180,7 +180,8 @@ def _put_step(builder: PutBuilder, origin: commands.Origin, record: Record, cont
         "written_ms": commands.time_ms(origin),
     }
     put = canary_requirement.built_from(record, put)
-    return Step(replace(put, purpose="step"), audit)
+    is_implied = content.canary and not record.attributes.tries_rotations
+    return Step(replace(put, purpose="step", is_implied=is_implied), audit)
 
 
 def replace_now(
