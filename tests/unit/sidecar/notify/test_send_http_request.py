@@ -23,8 +23,12 @@ POD_ADDRESS = "127.0.0.9"
 class Handler(http.server.BaseHTTPRequestHandler):
     def answer(self):
         self.server.asked.append((self.command, self.path, self.headers["Host"], self.headers["Content-Length"]))
-        self.send_response(int(self.path.rpartition("/")[2]))
-        self.send_header("Location", "http://127.0.0.1:1/")
+        self.server.headers = self.headers
+        if self.path.startswith("/hints/"):
+            self.wfile.write(b"HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\nHTTP/1.1 102 Processing\r\n\r\n")
+        path = self.path.partition("?")[0]
+        self.send_response(self.server.status_after_slash if path.endswith("/") else int(path.rpartition("/")[2]))
+        self.send_header("Location", getattr(self.server, "location", "http://127.0.0.1:1/"))
         if self.path.startswith("/recheck/"):
             self.send_header("raftsafe-recheck", self.path.split("/")[2])
         self.end_headers()
@@ -61,6 +65,37 @@ def test_other_status_is_an_error_and_redirects_are_not_followed(server, status)
     url = f"http://127.0.0.1:{server.server_address[1]}/{status}"
     said = http_request("GET", url, 5.0).error
     assert said == f"GET {url}: the answer was {status}" and is_rejection(said)
+    assert len(server.asked) == 1
+
+
+@pytest.mark.parametrize(("status", "passes"), [(200, True), (500, False)])
+def test_interim_responses_are_skipped(server, status, passes):
+    error = http_request("GET", f"http://127.0.0.1:{server.server_port}/hints/{status}", 5.0).error
+    assert error == "" if passes else error.endswith("500")
+
+
+@pytest.mark.parametrize(("given", "sent"), [(None, ["*/*"]), ("text/plain", ["text/plain"]), ("", None)])
+def test_headers_are_the_kubelets_except_for_its_user_agent(server, given, sent):
+    route = Route(headers=() if given is None else (("accept", given),))
+    assert not http_request("GET", f"http://127.0.0.1:{server.server_port}/200", 5.0, route).error
+    assert server.headers.get_all("Accept") == sent
+    assert "Accept-Encoding" not in server.headers
+    assert "kube-probe" not in server.headers["User-Agent"]
+
+
+@pytest.mark.parametrize("location", ["/301/?a=1", "http://shop.example/301/?a=1"])
+@pytest.mark.parametrize("status", [200, 301, 500])
+def test_redirect_that_only_adds_a_slash_is_followed_once(server, location, status):
+    server.location, server.status_after_slash = location, status
+    error = http_request("GET", f"http://127.0.0.1:{server.server_port}/301?a=1", 5.0).error
+    assert error == "" if status == 200 else error.endswith(str(status))
+    assert [path for _, path, _, _ in server.asked] == ["/301?a=1", "/301/?a=1"]
+
+
+@pytest.mark.parametrize("location", ["/login/200", "/302/login/", "https://localhost/302", "/302/?next=1", ""])
+def test_redirect_to_a_login_page_or_to_https_fails(server, location):
+    server.location, server.status_after_slash = location, 200
+    assert http_request("GET", f"http://127.0.0.1:{server.server_port}/302", 5.0).error.endswith("302")
     assert len(server.asked) == 1
 
 
