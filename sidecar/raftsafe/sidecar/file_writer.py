@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, Final, Protocol
 
-from raftsafe.sidecar.files import in_use, room
+from raftsafe.sidecar.files import in_use, manifest, room
 from raftsafe.sidecar.files.generations import Generations, View
 from raftsafe.sidecar.files.inventory import FilesUpdate, SavedState
 from raftsafe.sidecar.files.schedule import FileErrors
@@ -23,6 +23,7 @@ from raftsafe.sidecar.settings.environment import Settings
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names, reasons
 lazy from raftsafe.sidecar.files.mounted import MountedDirectories
+lazy from raftsafe.sidecar.hold.container import ContainerHold
 lazy from raftsafe.sidecar.hold.run import Hold
 lazy from raftsafe.sidecar.notify.run import Notifier
 lazy from raftsafe.sidecar.render.crashes import Crashes
@@ -81,8 +82,9 @@ class FileWriter:
         self._settings = settings
         # If the application reads some secrets only at startup, record the versions that it started with.
         track_started = settings.mode == "run" and bool(in_use.pinned_secrets(settings))
+        marker = manifest.TRIAL if settings.check_container else manifest.HELD
         self.files = Generations(
-            settings.target, settings.file_mode, settings.file_group, _create_view(settings), track_started
+            settings.target, settings.file_mode, settings.file_group, _create_view(settings), track_started, marker
         )
         self._renderer = Renderer(settings.render, self.files, settings.private_secrets)
         self._room = room.UNKNOWN
@@ -102,9 +104,11 @@ class FileWriter:
                 self.files.clear_pending_notification,
                 settings.verify_route,
             )
-        self._hold: Hold | None = None
-        """Decides when a held pod may become Ready. None without `hold=yes`, and in init mode."""
-        if settings.holds and self._notifier is not None:
+        self._hold: Hold | ContainerHold | None = None
+        """Decides when a hold ends. None in a pod that is never held, and in init mode."""
+        if settings.check_container and self._notifier is not None:
+            self._hold = ContainerHold(self.files)
+        elif settings.holds and self._notifier is not None:
             self._hold = Hold(settings, self.files, self._notifier, self._send_report, listener.on_task_done)
 
     def recover(self) -> SavedState:

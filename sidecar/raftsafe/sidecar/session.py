@@ -477,7 +477,7 @@ class Session:
             optional=self._settings.optional_secrets,
             excluded=self._settings.excluded_secrets,
             removed=self._inventory.removed_versions(have),
-            holds=self._settings.holds and keeps_running,
+            holds=bool(self._settings.holds or self._settings.check_container) and keeps_running,
             written=self._inventory.write_times(have),
         )
 

@@ -262,7 +262,8 @@ class Oracles:
         has_timely_release = story.release_at is not None and write.at - STEP_SECONDS <= story.release_at <= write.at
         if story.release_at is not None and not has_timely_release:
             return
-        if site.is_old_key_revoked:
+        # An init container cannot be asked whether the old key still works, so the watch is kept.
+        if site.is_old_key_revoked and not self.web.template.container_seconds:
             seconds = (self.cured_at or site.now) - write.at
             assert seconds <= story.restart_seconds + 30, f"the outage has lasted {seconds} s"
         if any(app.template.check in ("down", "refused") for app in site.apps):
@@ -271,6 +272,9 @@ class Oracles:
         # A plain restart starts several pods at once, and so does not pay for the start of a first one.
         if self.web.spec.get("strategy") or (self.web.kind == "Deployment" and self.web.replicas >= 4):
             seconds -= self.web.template.start_seconds
+        # In a plain restart, an init container skips its test.
+        tested = (app for app in site.apps if app.template.container_seconds)
+        seconds -= sum(app.replicas * (app.template.container_seconds + STEP_SECONDS) for app in tested)
         assert seconds <= story.restart_seconds + 120, f"a right key has taken {seconds} s"
         for app in site.apps:
             is_released = has_timely_release and app.namespace == "shop"

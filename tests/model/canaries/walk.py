@@ -31,6 +31,8 @@ class Walk:
         self.log = log or (lambda line: None)
         self.is_logged = log is not None
         self.site = Cluster(self.random.choice([Level.PLANS - 1, Level.PLANS]))
+        self.tester = {0: "web", 1: "jobs"}.get(seed % 5)
+        """The workload whose check is an init container, if any."""
         self.story = Story()
         self.later = defaultdict(list)
         self.step = 0
@@ -68,10 +70,13 @@ class Walk:
         shape = pick(["rolling"] * 4 + list(SHAPES))
         settings = {"start_seconds": pick([4, 4, 20]), "watch": pick([None, None, None, 0])}
         settings["symptom"] = pick(["", "", "", "unready", "crash"])
+        settings["container_seconds"] = 4 if self.tester == "web" else 0
         self.web = App(site, "web", pick([1, 2, 2, 3, 4, 8]), check="key", **settings, **SHAPES[shape], **both)
         if worker := pick(["", "plain", "plain", "plain", "refused"]):
-            check = "" if worker == "plain" else worker
-            App(site, "jobs", pick([1, 2]), check=check, **SHAPES[pick(["rolling"] * 4 + list(SHAPES))], **both)
+            checked = {"check": "" if worker == "plain" else worker}
+            if worker == "plain" and self.tester == "jobs":
+                checked = {"check": "key", "container_seconds": 4}
+            App(site, "jobs", pick([1, 2]), **checked, **SHAPES[pick(["rolling"] * 4 + list(SHAPES))], **both)
         if check := pick(["", "", "", "ok", "down"]):
             App(site, "guest/reports", pick([1, 2]), check=check, **both)
         if self.random.random() < 0.15:
@@ -134,7 +139,8 @@ class Walk:
         if is_marked:
             site.do(commands.PatchMeta, name=name, attributes=Attributes(always_canary=True))
         request = requests.Put(fields={"value": value.encode()}, canary=not is_marked)
-        site.put(value, name, canary=always_canary.as_required(site.secret(name), request).canary, pause=pause)
+        is_added = always_canary.lacks_canary(site.secret(name), request, wall_ms=0)  # no value expires
+        site.put(value, name, canary=request.canary or is_added, pause=pause)
         self.story.writes[name] = Write(value, site.secret(name).version, site.now, pause)
         self.log(f"{self.step}: put {name} {value}, paused: {pause}")
 

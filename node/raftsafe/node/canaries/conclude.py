@@ -1,6 +1,6 @@
 """Builds the verdict of a version that all pods keep. Pure."""
 
-from raftsafe.model.canaries import Gap, Waiver
+from raftsafe.model.canaries import Evidence, Gap, Waiver
 from raftsafe.model.field_changes import unread_field
 from raftsafe.node.canaries.look import MAX_PROBE_SECONDS, STATUS_DELAY_SECONDS, Look
 from raftsafe.node.store import findings
@@ -18,11 +18,14 @@ def verdict(record: Record, plan: Plan, look: Look) -> Passed | Untried | None:
     found += [(each.workload, Gap.SLOW_PROBES) for each in plan.participants if _has_slow_probes(each, look)]
     found += [(unread_field(record.name, field), Gap.UNREAD) for field in look.unread]
     gaps = findings.gaps(record.trying, plan, found)
-    if proved := findings.proofs(plan):
+    proved = findings.proofs(plan)
+    is_resumed = record.trying.pause == "resumed"
+    # The user's own check says more than a pod that has only kept running.
+    if proved and (not is_resumed or proved[0].evidence in (Evidence.CHECK, Evidence.PROBE)):
         return Passed(proved, gaps)
-    if not has_running_reader(look):
+    if not proved and not has_running_reader(look):
         return Untried(Waiver.NO_READER, gaps=gaps)
-    return Untried(Waiver.RESUMED, gaps=gaps) if record.trying.pause == "resumed" else None
+    return Untried(Waiver.RESUMED, gaps=gaps) if is_resumed else None
 
 
 def has_running_reader(look: Look) -> bool:

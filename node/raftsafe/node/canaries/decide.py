@@ -119,7 +119,7 @@ def _as_described(participant: Participant, workload: Workload) -> Participant:
     """Describe a workload by its newest pod, unless the pod that has begun to try the version is of another kind."""
     if not workload.listed or (participant.pod and participant.restarts != (workload.way in (Way.HOLD, Way.RESTART))):
         return participant
-    is_checked = workload.newest.spec.verifies and workload.is_reader
+    is_checked = workload.is_checked and workload.is_reader
     return replace(
         participant,
         account=workload.newest.spec.account,

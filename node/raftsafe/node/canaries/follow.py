@@ -42,7 +42,9 @@ def with_old_pods_observed(participant: Participant, workload: Workload, look: L
     serves_nobody = (witness is not None and witness.is_unwell) or not any(pod.serves(look.wall_ms) for pod in old)
     since_ms = (participant.failing_since_ms or look.wall_ms) if serves_nobody else 0
     # A check that passes with the settled version can still tell a wrong one, even in a workload that is unready.
-    can_tell = participant.is_required and witness is not None and not witness.is_unwell
+    # An init container has not tested the settled version, so the old pods are no excuse for it.
+    is_sound = bool(workload.newest.spec.check_container) or (witness is not None and not witness.is_unwell)
+    can_tell = participant.is_required and is_sound
     return replace(participant, is_failing=serves_nobody and not can_tell, failing_since_ms=since_ms)
 
 
@@ -50,7 +52,7 @@ def _witness(participant: Participant, old: Sequence[Pod], look: Look) -> Pod | 
     """Keep the pod that repeats its check, or choose the oldest that serves, which a rolling update stops last."""
     if participant.step is Step.QUEUED:
         return None
-    checked = (pod for pod in old if pod.is_connected and pod.spec.verifies)
+    checked = (pod for pod in old if pod.is_connected and pod.spec.verifies and not pod.spec.check_container)
     return max(checked, key=lambda pod: (pod.name == participant.witness, pod.serves(look.wall_ms)), default=None)
 
 

@@ -54,7 +54,7 @@ def _of_first_pod(participant: Participant, pod: Pod, now_ms: int) -> Undone | N
     if status.is_disrupted:
         return None
     if status.crashes > participant.crashes:
-        return _undone(Cause.CRASHED, pod, status.last_crash)
+        return _crashed(pod)
     if participant.is_healthy:
         if pod.is_unwell or Fact.UNUSABLE in pod.sidecar.facts:
             return _undone(Cause.CHECK_FAILED, pod, pod.sidecar.error)
@@ -71,10 +71,15 @@ def _of_other_pod(participant: Participant, pod: Pod, since_ms: int, now_ms: int
     if status.is_disrupted or (has_crashed and status.node_restarted):
         return None
     if has_crashed:
-        return _undone(Cause.CRASHED, pod, status.last_crash)
+        return _crashed(pod)
     if pod.is_healthy_with_value:
         return None
     return _while_starting(participant, pod, since_ms, status.ready_changed_ms if status.ready else None, now_ms)
+
+
+def _crashed(pod: Pod) -> Undone:
+    is_check = bool(pod.spec.check_container) and pod.spec.check_container == pod.status.crashed_container
+    return _undone(Cause.CHECK_FAILED if is_check else Cause.CRASHED, pod, pod.status.last_crash)
 
 
 def _while_starting(

@@ -65,7 +65,9 @@ class Pod:
 
     @property
     def has_value(self) -> bool:
-        return Fact.HAS_VALUE in self.sidecar.facts
+        """A pod that has started without testing it counts as an old one, and so is replaced."""
+        has_skipped_test = self.spec.check_container and self.spec.has_started and Fact.UNMARKED in self.sidecar.facts
+        return Fact.HAS_VALUE in self.sidecar.facts and not has_skipped_test
 
     @property
     def has_old_files(self) -> bool:
@@ -86,6 +88,8 @@ class Pod:
 
     @property
     def is_held(self) -> bool:
+        if self.spec.check_container:
+            return self.has_value and not self.spec.has_started
         return self.spec.restarts and (self.status.is_held or Fact.HELD in self.sidecar.facts)
 
     @property
@@ -118,6 +122,8 @@ class Workload:
     """Why its way is NONE."""
     evidence: Evidence = Evidence.NONE
     is_reader: bool = False
+    is_checked: bool = False
+    """Its check can say something about the secret, even if its way is NONE."""
     is_foreign: bool = False
     """It is in another namespace than the secret."""
     is_bystander: bool = False
@@ -257,8 +263,9 @@ def _describe(record: Record, name: str, pods: Sequence[Pod], listing: Listing, 
         may_restart=newest.spec.namespace in listing.restartable_in,
         way=Way.NONE if inability else _way(newest.spec),
         inability=inability,
-        evidence=Evidence.NONE if inability else _evidence(newest.spec),
+        evidence=Evidence.NONE if inability else _evidence(record.name, newest.spec),
         is_reader=is_reader and not newest.spec.is_job,
+        is_checked=census.may_check(newest.spec, record.name),
         is_foreign=is_foreign,
         is_bystander=is_bystander,
     )
@@ -283,13 +290,13 @@ def _way(pod: census.Pod) -> Way:
     return Way.HOLD if pod.holds else Way.RESTART
 
 
-def _evidence(pod: census.Pod) -> Evidence:
-    if pod.verifies:
+def _evidence(secret: str, pod: census.Pod) -> Evidence:
+    if census.may_check(pod, secret):
         return Evidence.CHECK
     has_probe = pod.has_probe and not pod.probes_only_port
     if pod.restarts:
         return Evidence.PROBE if has_probe else Evidence.START
     # Probes add nothing to a notification: a program whose reload fails usually keeps serving with the old value.
-    if pod.notify_kind != "none":
+    if pod.notify_kind != "none" or pod.has_optional_check:
         return Evidence.NOTIFICATION
     return Evidence.PROBE if pod.rereads and has_probe else Evidence.NONE

@@ -43,6 +43,8 @@ class Fact(enum.IntFlag):
     CANNOT_START = 256
     """A new pod like it would wait for something that the version on trial does not bring."""
     HELD = 512
+    UNMARKED = 1024
+    """It has the version on trial, but neither a hold nor the file `.trial` for it."""
 
 
 class Sidecar(NamedTuple):
@@ -105,6 +107,8 @@ def _sidecar(record: Record, receipt: Receipt, wall_ms: int) -> Sidecar:
         is_well, _ = application_health(record, receipt, wall_ms, 0)
     if standing.held:
         facts |= Fact.HELD
+    if has_value and receipt.holds and receipt.report is not None and name not in receipt.report.held_for:
+        facts |= Fact.UNMARKED
     if not is_well:
         facts |= Fact.UNCONFIRMED
     if is_well is False:

@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import itertools
 import logging
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
@@ -19,6 +20,7 @@ from raftsafe.node.kube.object_list import ObjectList, Turns, path_of
 from raftsafe.node.kube.probes import ProbeTimes
 from raftsafe.node.kube.shared_lists import SharedLists
 from raftsafe.sidecar.settings.notify_rule import RECHECK_SECONDS, ContainerRule, VerifyRule, parse_verify
+from raftsafe.sidecar.wire import names
 
 log = logging.getLogger("node.rotation")
 
@@ -83,7 +85,9 @@ class Pod(NamedTuple):
     probes: ProbeTimes = ProbeTimes()
     """How long its probes can take to show a wrong value."""
     holds: bool = False
-    """Its check has `hold=yes`."""
+    """Its check has `hold=yes`, or is an init container."""
+    check_container: str = ""
+    """The init container that is its check, or ""."""
     check_seconds: float = 0.0
     """For how long after its containers are ready its check may still fail."""
     watch_seconds: float | None = None
@@ -93,6 +97,11 @@ class Pod(NamedTuple):
     def kind(self) -> str:
         """The kind in `group`."""
         return self.group.partition("/")[2].partition("/")[0]
+
+    @property
+    def has_optional_check(self) -> bool:
+        """Whether its sidecar asks the application only if that listens. Then only a failure says anything."""
+        return bool(self.check_seconds) and not self.verifies
 
     @property
     def is_job(self) -> bool:
@@ -126,8 +135,8 @@ def _is_heavy(pod: Pod) -> bool:
 def _reduced_to(secret: str, pod: Pod) -> Pod:
     """Return a pod that names at most this secret and a placeholder, and gives the same answers about the secret."""
 
-    def reduced(names: frozenset[str]) -> frozenset[str]:
-        return (names & {secret} or frozenset({_OTHER_SECRETS})) if names else names
+    def reduced(secrets: frozenset[str]) -> frozenset[str]:
+        return (secrets & {secret} or frozenset({_OTHER_SECRETS})) if secrets else secrets
 
     requests = (pods.Request(mode, reduced(named), excluded & {secret}) for mode, named, excluded in pod.sidecars)
     return pod._replace(
@@ -139,6 +148,15 @@ def names_secret(pod: Pod, secret: str) -> bool:
     """Return whether the pod's spec names a secret, in its list, its variables or the rule of a rendered file."""
     is_referenced = secret in pod.reads.referenced
     return is_referenced or secret in pod.variables or any(secret in sidecar[1] for sidecar in pod.sidecars)
+
+
+def may_check(pod: Pod, secret: str) -> bool:
+    """Return whether a check says anything about a secret: the pod names it, or names none and is its owner's."""
+    if not pod.verifies or names_secret(pod, secret):
+        return pod.verifies
+    # A file of all secrets, or a template that is not in the spec, may use any.
+    may_use_any = names.EVERY in pod.reads.referenced or not (pod.variables or pod.reads.referenced)
+    return may_use_any and secret.startswith(f"{pod.namespace}/")
 
 
 def scopes(grants: Iterable[str]) -> list[Scope]:
@@ -185,6 +203,13 @@ def _checks(pod: kube_pod.Pod, store: str) -> Iterator[VerifyRule | ContainerRul
         with contextlib.suppress(ValueError):  # the sidecar refuses it too, and never starts
             if rule := parse_verify(env.get("SAFE_VERIFY", ""), holds=env.get("SAFE_HOLD") == "true"):
                 yield rule
+
+
+def _runs_after_files(pod: kube_pod.Pod, name: str) -> bool:
+    """Return whether an init container of this name starts after the first files, and ends before the application."""
+    inits = pod.spec.init_containers
+    later = itertools.dropwhile(lambda each: not each.is_ours, inits)
+    return any(each.name == name and not (each.is_ours or each.is_native_sidecar) for each in later)
 
 
 def group_of(metadata: Metadata) -> str:
@@ -273,13 +298,16 @@ class Census:
     def _with_details(self, known: Pod, pod: kube_pod.Pod) -> Pod:
         metadata = pod.metadata
         checks = list(_checks(pod, self._store))
-        # The time for one whole further check counts too, if that is longer.
+        restarts = pods.restarts(pod, self._store)
+        named = next((rule.name for rule in checks if isinstance(rule, ContainerRule)), "")
+        check_container = named if restarts and _runs_after_files(pod, named) else ""
         requests = (rule for rule in checks if isinstance(rule, VerifyRule))
+        # The time for one whole further check counts too, if that is longer.
         check_seconds = (max(rule.within, RECHECK_SECONDS + rule.timeout) for rule in requests)
         return known._replace(
             variables=pods.variables(pod, self._store),
-            verifies=pods.verifies(pod, self._store),
-            restarts=pods.restarts(pod, self._store),
+            verifies=pods.verifies(pod, self._store) and named == check_container,
+            restarts=restarts,
             workload=_short_name(metadata.restartable_workload),
             status=health.of(pod),
             notify_kind=weight.shortened(pods.notify_kind(pod, self._store)),
@@ -292,7 +320,8 @@ class Census:
             rereads=pods.rereads(pod, self._store),
             reads=field_reads.parse(pod, self._store),
             probes=health.probe_times(pod),
-            holds=pods.holds(pod, self._store),
+            holds=pods.holds(pod, self._store) or bool(check_container),
+            check_container=check_container,
             check_seconds=max(check_seconds, default=0.0),
             watch_seconds=max((rule.watch for rule in checks if rule.watch is not None), default=None),
         )

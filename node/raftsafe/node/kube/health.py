@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftsafe.model.kube import short_verify, weight
 from raftsafe.model.kube.pod import Container, ContainerStatus, Pod, Status, Terminated
@@ -51,6 +51,7 @@ class Health:
     """When the last of those containers ended; 0 if none has."""
     last_crash: str = ""
     """The name and exit code of that container, in words."""
+    crashed_container: str = ""
     startup_seconds: float | None = None
     """The time from the start of its first container until it last became ready; None unless it is ready."""
     allowed_startup_seconds: float = 0.0
@@ -106,7 +107,7 @@ def of(pod: Pod) -> Health | None:
     ready = containers_ready and readiness.is_true
     changed_ms = readiness.changed_ms
     started = bool(main_states) and all(each.state.running for each in states)
-    crashed_ms, last_crash, is_lost = _latest_crash(containers, states + init_states, 0 if ready else changed_ms)
+    crash = _latest_crash(containers, states + init_states, 0 if ready else changed_ms)
     crashes = sum(map(_crashes, states + init_states))
     return Health(
         ready=ready,
@@ -116,10 +117,11 @@ def of(pod: Pod) -> Health | None:
         running_since_ms=max((each.started_ms for each in states + init_states if each.state.running), default=0),
         containers_started=started,
         leaving=pod.is_stopped or _has_completed(pod, main_states),
-        node_restarted=is_lost,
+        node_restarted=crash.is_lost_with_node,
         crashes=crashes,
-        crashed_ms=crashed_ms,
-        last_crash=last_crash,
+        crashed_ms=crash.at_ms,
+        last_crash=crash.description,
+        crashed_container=crash.container,
         startup_seconds=_startup_seconds(states, changed_ms) if ready else None,
         allowed_startup_seconds=max(map(_allowed_startup_seconds, containers), default=0.0),
         is_starting=not (containers_ready or crashes or _changed_while_running(states, changed_ms)),
@@ -190,23 +192,28 @@ def _crashes(container: ContainerStatus) -> int:
     return container.restart_count + (1 if _failure(container) or backs_off else 0)
 
 
-def _latest_crash(
-    containers: Sequence[Container], states: Sequence[ContainerStatus], unready_ms: int
-) -> tuple[int, str, bool]:
+class _Crash(NamedTuple):
+    at_ms: int = 0
+    container: str = ""
+    description: str = ""
+    is_lost_with_node: bool = False
+
+
+def _latest_crash(containers: Sequence[Container], states: Sequence[ContainerStatus], unready_ms: int) -> _Crash:
     """Return the most recent `_last_crash` of any container. `unready_ms` is since when the pod is not ready, or 0."""
     specs = {container.name: container for container in containers}
     crashes = (_last_crash(each, specs.get(each.name, Container()), unready_ms) for each in states if _crashes(each))
-    return max(crashes, default=(0, "", False))
+    return max(crashes, default=_Crash())
 
 
-def _last_crash(container: ContainerStatus, spec: Container, unready_ms: int) -> tuple[int, str, bool]:
-    """Return when the container last crashed, a description, and whether its Kubernetes node was the cause."""
+def _last_crash(container: ContainerStatus, spec: Container, unready_ms: int) -> _Crash:
+    name = container.name
     if (ended := _failure(container) or container.last_state.terminated) is None:
-        return 0, f"container {container.name} restarted", False
+        return _Crash(0, name, f"container {name} restarted")
     outcome = f"exited with code {ended.exit_code}"
     if probes := _suspected_probes(spec, ended, unready_ms):
         outcome = f"was probably stopped by its {' or '.join(probes)} probe (exit code {ended.exit_code})"
-    return milliseconds(ended.finished_at), f"container {container.name} {outcome}", ended.is_lost_with_node
+    return _Crash(milliseconds(ended.finished_at), name, f"container {name} {outcome}", ended.is_lost_with_node)
 
 
 def _suspected_probes(spec: Container, ended: Terminated, unready_ms: int) -> list[str]:

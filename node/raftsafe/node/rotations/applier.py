@@ -106,7 +106,7 @@ def cause(version: Record, waiting: Waiting, live_pods: Sequence[Pod] | None) ->
         return "not_granted"
     if live_pods is not None and not live_pods:
         return "absent"
-    if live_pods is not None and not all(pod.verifies for pod in live_pods):
+    if live_pods is not None and not all(pod.verifies and not pod.check_container for pod in live_pods):
         return "no_verify"
     # Use the first pod's reason that is also a valid Cause. An entry without a pod is about a store node or the pod
     # list.

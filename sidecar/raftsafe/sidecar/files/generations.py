@@ -68,10 +68,16 @@ class View(Protocol):
         """Remove what is left of these superseded generations."""
 
 
+def _links(files: Manifest, hold_marker: str) -> set[str]:
+    """Return the names that need a link in the volume's root."""
+    return files.top_level_names() | ({hold_marker} & {manifest.TRIAL})
+
+
 class Generations:
     """Manages the generations in one pod's volume. Hold volume.lock(), and call recover() before anything else.
 
     With `track_started`, the manifest records the versions that the application started with; see in_use.py.
+    `first_marker` is written with a first set that has a version on trial.
     """
 
     def __init__(
@@ -81,7 +87,9 @@ class Generations:
         file_group: int | None = None,
         view: View | None = None,
         track_started: bool = False,
+        first_marker: str = manifest.HELD,
     ) -> None:
+        self._first_marker = first_marker
         self._track_started = track_started
         self._root = root
         self.view = view
@@ -101,7 +109,7 @@ class Generations:
         self.notification_pending = False
         """Whether the application still has to be notified of a change."""
         self.hold_marker = ""
-        """manifest.HELD or manifest.VERIFIED if the current generation has that file, and otherwise ""."""
+        """`first_marker` or manifest.VERIFIED if the current generation has that file, and otherwise ""."""
 
     def recover(self) -> Manifest:
         """Load the manifest of an earlier run, and clean up after a crash at any step.
@@ -120,11 +128,12 @@ class Generations:
         rendered = {path: checksum for path, checksum in saved.rendered.items() if self._is_file(path)}
         self.manifest = self._reduce_manifest(saved, secrets, rendered)
         self.notification_pending = bool(self._current) and self._is_file(manifest.NOTIFICATION_PENDING)
-        self.hold_marker = next(filter(self._is_file, (manifest.HELD, manifest.VERIFIED)), "") if saved.trials else ""
+        markers = (self._first_marker, manifest.VERIFIED) if saved.trials else ()
+        self.hold_marker = next(filter(self._is_file, markers), "")
         self._repair_complete_marker()
         self._reset_view()
         with contextlib.suppress(OSError, WriteError):
-            tree.run_steps(tree.make_links(self._root, self.manifest.top_level_names(), []))
+            tree.run_steps(tree.make_links(self._root, _links(self.manifest, self.hold_marker), []))
         return self.manifest
 
     def apply(
@@ -232,7 +241,10 @@ class Generations:
             if is_verified:
                 os.rename(f"{base}/{manifest.HELD}", f"{base}/{manifest.VERIFIED}")
             else:
-                os.unlink(f"{base}/{manifest.HELD}")
+                os.unlink(f"{base}/{self._first_marker}")
+        if self._first_marker == manifest.TRIAL:
+            tree.run_steps(self._remove_obsolete())
+            self._reset_view()
 
     @property
     def superseded(self) -> str:
@@ -334,7 +346,7 @@ class Generations:
         manifest. With `notification_pending`, the generation records that the application must still be notified.
         """
         created_links = [DATA_TMP]
-        hold_marker = manifest.HELD if after.trials and not self.manifest.complete else self.hold_marker
+        hold_marker = self._first_marker if after.trials and not self.manifest.complete else self.hold_marker
         try:
             yield from self._build(self._path(generation), after, changes, rendered)
             if notification_pending:
@@ -343,7 +355,7 @@ class Generations:
             if hold_marker:
                 tree.write(f"{self._path(generation)}/{hold_marker}", b"", 0o444)
                 yield
-            yield from tree.make_links(self._root, after.top_level_names(), created_links)
+            yield from tree.make_links(self._root, _links(after, hold_marker), created_links)
             if self.view is not None:  # first, because the application may start as soon as ..data exists
                 self.view.show(generation, after)
             os.symlink(generation, self._path(DATA_TMP))
@@ -425,7 +437,7 @@ class Generations:
 
     def _remove_obsolete(self) -> Iterator[None]:
         """Remove the links to files that no longer exist, and the superseded generations above the limit."""
-        yield from tree.remove_other_links(self._root, self.manifest.top_level_names())
+        yield from tree.remove_other_links(self._root, _links(self.manifest, self.hold_marker))
         while len(self._superseded) > MAX_SUPERSEDED:
             self.sweep(self._superseded[0])
             yield

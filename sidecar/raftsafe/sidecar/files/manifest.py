@@ -30,6 +30,8 @@ is restored together with the files. The readiness probe that the webhook adds t
 """
 VERIFIED: Final = "..verified"
 """What HELD is renamed to when the health check has passed with `Manifest.trials`. That works on a full volume too."""
+TRIAL: Final = ".trial"
+"""Takes the place of HELD if an init container is the check. That container tests it, so it is shown like a secret."""
 FORMAT: Final = 1
 MAX_BYTES: Final = 8 << 20
 """2048 secrets and as many removed ones, with the longest names and a few fields each, need under 4 MiB."""

@@ -6,10 +6,11 @@ the replaced secrets.
 """
 
 import contextlib
+import os
 from collections.abc import Collection, Iterable
 
 from raftsafe.sidecar.files import mirror
-from raftsafe.sidecar.files.manifest import RAW, Manifest
+from raftsafe.sidecar.files.manifest import RAW, TRIAL, Manifest
 from raftsafe.sidecar.files.mirror import Files, Mirror
 from raftsafe.sidecar.files.tree import NO_SPACE_ERRNOS, WriteError
 from raftsafe.sidecar.settings import render_rules, replacement
@@ -121,4 +122,6 @@ class MountedDirectories:
             return {path: file._replace(mode=self._modes.get(bundle, file.mode)) for path, file in files.items()}
         entries = (entry for name, entry in manifest.secrets.items() if name not in self._private and entry.top != RAW)
         paths = {path for entry in entries for _, path in entry.files()} | (manifest.rendered.keys() - self._bundles)
+        if os.path.exists(f"{base}/{TRIAL}"):
+            paths.add(TRIAL)
         return {path: mirror.read(f"{base}/{path}") for path in paths}

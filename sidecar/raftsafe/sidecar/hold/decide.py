@@ -6,11 +6,13 @@ check. If its value is undone or replaced, a pod with `notify: restart` stays un
 """
 
 import enum
+import itertools
 from collections.abc import Mapping
 from typing import Final
 
 from raftsafe.sidecar.files.manifest import Manifest
 from raftsafe.sidecar.notify.schedule import FIRST_PAUSE_SECONDS, RECHECK_SECONDS
+from raftsafe.sidecar.wire.messages import MAX_UNRENDERED
 from raftsafe.sidecar.wire.reasons import is_absence
 
 NO_ANSWER: Final = "verify has not answered yet"
@@ -46,6 +48,11 @@ def trial_of(files: Manifest, on_trial: Mapping[str, int] | None, *, restarts: b
     if on_trial is None or any(name in on_trial or name in files.former for name in files.trials):
         return Trial.RUNNING
     return Trial.PROMOTED
+
+
+def reported_trials(files: Manifest) -> dict[str, int]:
+    """Return the versions on trial that the pod started with, as far as they are sure to fit into a receipt's frame."""
+    return dict(itertools.islice(files.trials.items(), MAX_UNRENDERED))
 
 
 class Failures:

@@ -5,7 +5,6 @@ neither may keep a pod that works from becoming Ready.
 """
 
 import asyncio
-import itertools
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
@@ -13,7 +12,7 @@ from typing import Final
 
 from raftsafe.sidecar.files import in_use, manifest
 from raftsafe.sidecar.files.generations import Generations
-from raftsafe.sidecar.hold.decide import Failures, Trial, trial_of
+from raftsafe.sidecar.hold.decide import Failures, Trial, reported_trials, trial_of
 from raftsafe.sidecar.log import first_few, log
 from raftsafe.sidecar.notify.check import check
 from raftsafe.sidecar.notify.run import PORT_POLL_SECONDS, Notifier
@@ -83,8 +82,7 @@ class Hold:
 
     def add_to(self, report: m.Report) -> m.Report:
         """Return the notifier's report with the state of the hold."""
-        # More versions might not fit into the receipt's frame.
-        versions = dict(itertools.islice(self._files.manifest.trials.items(), m.MAX_UNRENDERED))
+        versions = reported_trials(self._files.manifest)
         if self._files.hold_marker == manifest.VERIFIED:
             return replace(report, verified=versions)
         if self._trial is None:
@@ -120,7 +118,8 @@ class Hold:
 
     async def _wait_for_port(self) -> None:
         """Wait a while for the application to listen. Looking for its port costs far less than a check's process."""
-        deadline = time.monotonic() + RECHECK_SECONDS
+        # An optional check passes if the port is still closed afterwards, so the application gets all its time.
+        deadline = time.monotonic() + (self._rule.within if self._route.is_optional else RECHECK_SECONDS)
         while not check(self._rule).is_running and time.monotonic() < deadline:  # noqa: ASYNC110 - no event tells
             await asyncio.sleep(PORT_POLL_SECONDS)
 

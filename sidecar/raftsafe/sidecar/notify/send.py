@@ -1,7 +1,7 @@
 """Sends one notification: a signal to a process in the pod, or an HTTP request to the pod itself.
 
 Errors are returned as one line of text, because receipts carry them to the store; "" means success. Only this pod can
-be notified: the URL is validated again here, and no redirect, proxy or DNS lookup is used. Processes of other
+be notified: the URL is validated again here, and no other host, proxy or DNS lookup is used. Processes of other
 containers are visible if the pod has `shareProcessNamespace: true`
 (https://kubernetes.io/docs/tasks/configure-pod-container/share-process-namespace/).
 
@@ -27,6 +27,7 @@ lazy import http.client
 import msgpack
 
 from raftsafe.sidecar.log import first_few
+from raftsafe.sidecar.notify import listeners
 from raftsafe.sidecar.settings.notify_rule import RESTART, RESTART_DUE, NotifyRule, VerifyRule, parse_loopback_url
 from raftsafe.sidecar.settings.route import LOOPBACK, Route
 from raftsafe.sidecar.wire.reasons import NotifyWords, is_absence
@@ -77,6 +78,8 @@ async def send(rule: NotifyRule | VerifyRule, retried_error: str = "") -> str:
 
 async def probe(rule: NotifyRule | VerifyRule, route: Route = LOOPBACK) -> Outcome:
     """Send the HTTP request of a rule from a child process."""
+    if route.is_optional and listeners.addresses(parse_loopback_url(rule.target)[1]) == []:
+        return Outcome("")
     request: bytes = msgpack.packb([rule.what, rule.target, rule.timeout, *dataclasses.astuple(route)])
     seconds = rule.timeout + PROCESS_OVERHEAD_SECONDS
     try:

@@ -73,7 +73,7 @@ class Settings:
     verify: VerifyRule | None = None
     """The request of `verify`. None also if an init container is the check."""
     check_container: str = ""
-    """The init container that `verify` names, or ""."""
+    """The init container that `verify` names, or "". It counts only with `notify: restart`, which runs it again."""
     allow_disk: bool = False
     max_staleness: float = 0.0
     """Seconds without a node after which the sidecar warns, or 0 for never."""
@@ -284,6 +284,8 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
     replaced, rules = _parse_replacement(env.get(replacement.VARIABLE, ""), rules)
     holds = _read_hold(env)
     verify = _parse_verify(env.get("SAFE_VERIFY", ""), holds)
+    notify = _parse_notify(env.get("SAFE_NOTIFY", ""))
+    restarts = notify is not None and notify.kind == notify_rule.RESTART
     return Settings(
         mode=mode,
         target=target,
@@ -296,9 +298,9 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         file_mode=_parse_file_mode(env.get("SAFE_FILE_MODE") or "0444"),
         file_group=_parse_file_group(env.get("SAFE_FILE_GROUP", "")),
         render=rules,
-        notify=_parse_notify(env.get("SAFE_NOTIFY", "")),
+        notify=notify,
         verify=verify if isinstance(verify, VerifyRule) else None,
-        check_container=verify.name if isinstance(verify, ContainerRule) else "",
+        check_container=verify.name if isinstance(verify, ContainerRule) and restarts else "",
         allow_disk=allow == ALLOW_DISK,
         max_staleness=_read_seconds(env, "SAFE_MAX_STALENESS", 0.0, 0.0),
         followed=_read_flag(env, "SAFE_SIDECAR_FOLLOWS"),

@@ -1,6 +1,7 @@
 """A store of three nodes in a model of Kubernetes. The drivers, observer, census, store and gate are real."""
 
 import asyncio
+import dataclasses
 import functools
 import itertools
 import re
@@ -240,8 +241,11 @@ class Cluster(World):
         )
 
     async def _receipts(self, node: str, record: Record) -> list[Receipt]:
-        receipts = (pod.stream.receipt(node) for pod in self.pods if pod.node == node and pod.is_connected)
-        return [receipt for receipt in receipts if concerns(record, receipt)]
+        pods = [pod for pod in self.pods if pod.node == node]
+        receipts = (pod.stream.receipt(node) for pod in pods if pod.is_connected)
+        exited = (pod.stream.receipt(node) for pod in pods if pod.has_exited_init)
+        inits = [dataclasses.replace(each, mode="init", connected=False) for each in exited]
+        return [receipt for receipt in receipts if concerns(record, receipt)] + inits
 
     # -- the API server --
 

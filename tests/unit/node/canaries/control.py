@@ -29,6 +29,7 @@ def reconcile(cluster: Cluster) -> None:
 
 def _replace_outdated(app: App, running: list[Canary]) -> None:
     outdated = [pod for pod in app.pods if pod.is_connected and pod.stream.started]
+    outdated += [pod for pod in app.pods if pod.has_exited_init and _is_rejected(pod)]
     rejected = [pod for pod in outdated if _is_rejected(pod)]
     if app.missing:
         _delete_unready(rejected)
@@ -39,7 +40,8 @@ def _replace_outdated(app: App, running: list[Canary]) -> None:
 
 
 def _is_rejected(pod: Pod) -> bool:
-    versions = (pod.cluster.secret(name).find(version) for name, version in pod.stream.started.items())
+    started = pod.started_with if pod.has_exited_init else pod.stream.started
+    versions = (pod.cluster.secret(name).find(version) for name, version in started.items())
     return any(version is not None and version.mark in (UNDONE, SUPERSEDED) for version in versions)
 
 

@@ -24,6 +24,8 @@ REQUEST = "GET http://127.0.0.1:8080/checkout"
 REJECTED = f"{REQUEST}: the answer was 500"
 REFUSED = f"{REQUEST}: connection refused"
 GATE = "balancer.example/healthy"
+CHECKER = "check-key"
+BACK_OFF_SECONDS = 10
 
 
 @dataclasses.dataclass(frozen=True)
@@ -36,6 +38,10 @@ class Template:
     """restart, http, none (it rereads its files), or "" (nothing shows that it reads them)."""
     check: str = ""
     """What `verify` calls: "key" fails with a wrong value, "ok" never, "down" always, and "refused" has no port."""
+    is_optional: bool = False
+    """Whether nothing declares the check's port. If the pod does not listen, that is like the check "ok"."""
+    container_seconds: float = 0
+    """If it is set, the check is the init container CHECKER, which needs this long to test a value on trial."""
     hold: bool = True
     """It applies with a check and a restart."""
     within: int = 5
@@ -44,6 +50,8 @@ class Template:
     """Those that it names. Without any, it gets all that are granted."""
     fields: tuple[str, ...] = ()
     """The fields of NAME in its rendered file. Without any, it reads all."""
+    rendered: str = ""
+    """A secret that its rendered file names, if it has no `fields`."""
     layout: str = "native"
     """Or "classic" for an init container and a sidecar, "init" for the former alone, or "old" for an old sidecar."""
     probe: str = '{"periodSeconds": 1}'
@@ -80,10 +88,15 @@ def _spec(template: Template) -> dict[str, Any]:
     if template.check:
         watch = "" if template.watch is None else f" watch={template.watch}"
         settings["SAFE_VERIFY"] = f"http {REQUEST} within={template.within}{watch}"
-    if template.holds:
+        if template.container_seconds:
+            settings["SAFE_VERIFY"] = f"container {CHECKER}{watch}"
+    if template.is_optional:
+        settings["SAFE_VERIFY_ROUTE"] = json.dumps({"optional": True})
+    if template.holds and not template.container_seconds:
         settings["SAFE_HOLD"] = "true"
-    if template.fields:
-        text = "".join(f"{{{{ secret('{NAME}', '{field}') }}}}" for field in template.fields)
+    if template.fields or template.rendered:
+        lookups = [(NAME, field) for field in template.fields] or [(template.rendered, "value")]
+        text = "".join(f"{{{{ secret('{name}', '{field}') }}}}" for name, field in lookups)
         settings["SAFE_RENDER"] = json.dumps([{"path": "app.conf", "format": "template", "template": text}])
     sidecar = {"name": "safe", "env": [{"name": name, "value": value} for name, value in settings.items()]}
     application = {"name": "app", "readinessProbe": json.loads(template.probe)} | json.loads(template.container)
@@ -92,6 +105,8 @@ def _spec(template: Template) -> dict[str, Any]:
         spec["initContainers"] = [sidecar | {"name": "safe-init"}]
     if template.layout == "classic":
         spec["containers"].append(sidecar)
+    if template.container_seconds:
+        spec["initContainers"].append({"name": CHECKER})
     if template.gate_seconds:
         spec["readinessGates"] = [{"conditionType": GATE}]
     more = json.loads(template.spec)
@@ -114,6 +129,11 @@ class Pod:
         self.is_ready = self.passes_probes = False
         self.crashes = 0
         self.last_crash: dict[str, Any] = {}
+        self.checker: dict[str, Any] = {"name": CHECKER, "restartCount": 0, "state": {"waiting": {}}}
+        """The status of the init container that is its check."""
+        self.checker_due_at = 0.0
+        self.tested: dict[str, dict[str, str]] = {}
+        """The files with which that container has last begun a test."""
 
         # The sidecar.
         self.stream: Subscriber | None = None
@@ -137,6 +157,7 @@ class Pod:
         self.is_cut_off = False
         self.is_node_lost = False
         self.gives_up_waiting = False
+        self.lacks_trial_file = False
         self.sick_until = self.sidecar_down_until = 0.0
         self.report: dict[str, Any] = {}
         """Overrides what the sidecar says."""
@@ -159,7 +180,17 @@ class Pod:
 
     @property
     def is_connected(self) -> bool:
-        return self.stream is not None and not (self.is_cut_off or self.is_node_lost or self.template.layout == "init")
+        return self.stream is not None and not (self.is_cut_off or self.is_node_lost or self._has_no_sidecar)
+
+    @property
+    def _has_no_sidecar(self) -> bool:
+        is_delayed = self.template.layout == "classic" and self.template.container_seconds and self.started_at is None
+        return self.template.layout == "init" or bool(is_delayed)
+
+    @property
+    def has_exited_init(self) -> bool:
+        """Whether the store knows it only from its init container, which has written a version on trial."""
+        return self.template.layout == "classic" and self._has_no_sidecar and bool(self.held_for)
 
     def has(self, value: str, name: str = NAME) -> bool:
         return value in self.files.get(name, {}).values()
@@ -222,7 +253,7 @@ class Pod:
         self.stream.is_new = False
         self.started_with = dict(self.stream.placed)
         self.first_files = dict(self.files)
-        if template.holds:
+        if template.holds and not self.lacks_trial_file:
             self.held_for = trials.of(self.stream, cluster.store)
         self._send_report()
 
@@ -275,6 +306,9 @@ class Pod:
         template, now = self.template, self.cluster.now
         if self.awaits_result and now == self.files_at:
             return
+        if template.container_seconds:
+            self.awaits_result, self.told = False, self.stream.index
+            return
         if template.check and (self.awaits_result or self.unwell or self.stream.witnessed):
             answer = self.answer
             since = self.files_at
@@ -295,12 +329,16 @@ class Pod:
             return
         if self.held_for and not trials.of(self.stream, self.cluster.store) and not self._changed_since_start:
             self.held_for = {}
-        said: dict[str, Any] = {"told": self.told, "unwell": self.unwell, "verified": self.verified}
+        said: dict[str, Any] = {"told": self.told, "unwell": self.unwell}
+        if not self.template.container_seconds:
+            said["verified"] = self.verified
         if self.template.restarts:
             said |= {"started": self._changed_since_start, "missing": self.app.missing}
             said["notify"] = RESTART_DUE if said["started"] else ""
         if self.held_for:
-            said |= {"held": self.answer or "no answer yet", "held_for": self.held_for}
+            said["held_for"] = self.held_for
+        if self.held_for and not self.template.container_seconds:
+            said["held"] = self.answer or "no answer yet"
         if self._lacks_field:
             said["render"] = "app.conf: a field is missing"
         if (report := m.Report(**said | self.report)) != self.stream.report:
@@ -341,16 +379,39 @@ class Pod:
     def _run_application(self) -> None:
         now = self.cluster.now
         if self.started_at is None:
-            if not (self._lacks_field or self.app.missing):
+            if not (self._lacks_field or self.app.missing) and self._run_checker():
                 self._start()
         elif self.template.notify in ("http", "none") and self.loaded != self.files:
             self.loaded, self.loaded_at = dict(self.files), now
         elif self._shows("crash") or (now >= self.loaded_at + LATE_SECONDS and self._uses(LATE)):
             self.crash()
 
+    def _run_checker(self) -> bool:
+        """Run `test ! -e .trial || ./check-key` for a step, and return whether it has succeeded."""
+        template, now, checker = self.template, self.cluster.now, self.checker
+        if not template.container_seconds:
+            return True
+        if now < self.checker_due_at:
+            return False
+        if "running" not in checker["state"] and self.held_for:
+            checker["restartCount"] += "terminated" in checker["state"]
+            checker["lastState"] = checker["state"] if checker["restartCount"] else {}
+            checker["state"] = {"running": {"startedAt": timestamp(now)}}
+            self.checker_due_at = now + template.container_seconds
+            self.tested = self.loaded = dict(self.files)
+            return False
+        is_rejected = template.check == "down" or (template.check == "key" and self.has_bad_key)
+        has_failed = "running" in checker["state"] and is_rejected
+        checker["state"] = {"terminated": {"exitCode": 3 * has_failed, "finishedAt": timestamp(now)}}
+        self.checker_due_at = now + BACK_OFF_SECONDS
+        if not has_failed and self.tested == self.first_files:
+            self.verified = dict(self.held_for)
+        return not has_failed
+
     @property
     def _is_sidecar_ready(self) -> bool:
-        return not self.held_for and self.cluster.now >= self.sidecar_down_until
+        is_held = self.held_for and not self.template.container_seconds
+        return not is_held and self.cluster.now >= self.sidecar_down_until
 
     @property
     def _is_gated(self) -> bool:
@@ -401,5 +462,5 @@ class Pod:
             "phase": "Running" if has_started else "Pending",
             "conditions": [ready],
             "containerStatuses": [application | {"lastState": self.last_crash}] + [sidecar] * is_classic,
-            "initContainerStatuses": [] if is_classic else [sidecar],
+            "initContainerStatuses": ([] if is_classic else [sidecar]) + [self.checker],
         }

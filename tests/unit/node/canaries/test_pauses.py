@@ -103,8 +103,9 @@ def test_a_pod_that_reloads_is_offered_only_after_the_time_for_a_graceful_reload
     assert cluster.now - web.reached(RIGHT)[0].files_at >= RELOAD_SECONDS
 
 
-def test_a_resumed_pause_stands_in_for_a_proof():
-    cluster, _ = paused(notify="")
+@pytest.mark.parametrize("notify", ["", "http"], ids=["no proof", "a weak one"])
+def test_a_resumed_pause_stands_in_for_a_proof(notify):
+    cluster, _ = paused(notify=notify)
     cluster.resume()
     assert cluster.finish() == "untried"
     assert cluster.verdict().waiver is Waiver.RESUMED

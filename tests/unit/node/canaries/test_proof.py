@@ -3,7 +3,7 @@
 import pytest
 
 from raftsafe.model.attributes import NONE
-from raftsafe.model.canaries import Gap, Waiver
+from raftsafe.model.canaries import Evidence, Gap, Waiver
 from raftsafe.node.store.rotation import NEXT, PREVIOUS, Rotation
 
 from .cluster import Cluster
@@ -223,3 +223,20 @@ def test_a_step_of_a_rotation_restarts_pods_only_if_it_changes_the_current_value
     cluster.control_is_up = step is PREVIOUS
     assert cluster.finish() == ("passed" if restarts else "untried")
     assert web.restarts == restarts
+
+
+@pytest.mark.parametrize(
+    ("workload", "rendered", "evidence"),
+    [
+        ("web", "db", Evidence.CHECK),
+        ("web", "", Evidence.CHECK),
+        ("web", "mail", Evidence.NOTIFICATION),
+        ("guest/web", "", Evidence.NOTIFICATION),
+    ],
+)
+def test_a_check_proves_only_a_secret_that_its_pod_names_or_its_teams_if_it_names_none(workload, rendered, evidence):
+    cluster = Cluster()
+    cluster.add(workload, notify="http", check="ok", secrets=(), rendered=rendered)
+    cluster.put(RIGHT)
+    assert cluster.finish() == "passed"
+    assert [proof.evidence for proof in cluster.verdict().proofs] == [evidence]

@@ -52,6 +52,12 @@ def one_of_two_behind(world):
     world.applier_reports("applier-2", version=2)
 
 
+def checked_by_init_container(world):
+    """Only the request of `verify` makes an applier apply a version."""
+    world.applier_reports(settings={"SAFE_NOTIFY": "restart", "SAFE_VERIFY": "container check"})
+    world.listed["applier-1"]["spec"]["initContainers"].append({"name": "check"})
+
+
 def api_server_down(world):
     world.applier_reports()
     world.status = 503
@@ -64,6 +70,7 @@ def api_server_down(world):
         (pending, "absent"),
         (revoked, "not_granted"),
         (lambda world: world.applier_reports(settings={}), "no_verify"),
+        (checked_by_init_container, "no_verify"),
         (lambda world: world.applier_reports(unwell="the answer was 503"), "unhealthy"),
         (lambda world: world.applier_reports(told=1), "not_notified"),
         (one_of_two_behind, "behind"),
