@@ -74,7 +74,7 @@ ADVICE: Final = {
 DELIVERING_COMMANDS: Final = ("put", "patch", "apply", "rotate", "rollback", "undelete", "grant", "promote", "undo")
 """The commands after which a user may want to wait for the pods."""
 SWITCH_WORDS: Final = {"yes": True, "true": True, "no": False, "false": False, "never": False}
-"""The values of --always-canary, and what each means. `never` clears any attribute."""
+"""The values of --always-canary, and what each means."""
 _RESOURCE_KINDS: Final = ("secret", "secrets")
 _ATTACHED_FORMAT: Final = re.compile(r"(?:-o=?|--output=)(\w+)")
 

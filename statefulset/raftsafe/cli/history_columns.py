@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Final
 
+from raftsafe.client import canaries
 from raftsafe.model.api.answers import HIDDEN, Author, Version
 from raftsafe.model.canaries import Cause, Waiver
 from raftsafe.terminal import output
@@ -24,6 +25,7 @@ _BRIEF_REASONS: Final[dict[str, str]] = {
     Waiver.RESUMED: "resumed",
     Waiver.NO_CANARY: "--no-canary",
     Waiver.NO_READER: "no reader",
+    Waiver.NO_VERIFY: "no check",
 }
 
 
@@ -95,7 +97,7 @@ def describe_verdict(version: Version) -> str:
     verdict = version.verdict
     if not verdict:
         return ""
-    if verdict.outcome == "passed" and verdict.gaps:
-        return "passed in part"
+    if verdict.outcome == "passed" and not canaries.is_proved(verdict):
+        return "untried (no check)"
     reason = _BRIEF_REASONS.get(verdict.cause or verdict.waiver)
     return f"{verdict.outcome} ({reason})" if reason else verdict.outcome

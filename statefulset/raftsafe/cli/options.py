@@ -73,10 +73,10 @@ def grants_option[Function: Callable[..., Any]](help_text: str) -> Callable[[Fun
 
 
 canary_option = click.option(
-    "--canary", is_flag=True, help="Let one pod try it first, and undo it unless pods stay healthy."
+    "--canary", is_flag=True, help="Let one pod try it first in any case, and return without waiting for the verdict."
 )
 no_canary_option = click.option(
-    "--no-canary", is_flag=True, help="Deliver it to all pods at once, even if the secret has --always-canary."
+    "--no-canary", is_flag=True, help="Deliver it to all pods at once, even if a workload has `raftsafe.io/verify`."
 )
 pause_option = click.option(
     "--pause", is_flag=True, help="With --canary: stop at one pod of each workload, until `safe rollout resume`."

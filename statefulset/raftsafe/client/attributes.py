@@ -27,7 +27,7 @@ OPTION_NAMES: Final = {name: name.removesuffix("_ms").replace("_", "-") for name
 """The option of each attribute, without the leading dashes. It is also the key in an apply file."""
 _SPEC_KEYS: Final = {name: re.sub("-(.)", lambda match: match[1].upper(), word) for name, word in OPTION_NAMES.items()}
 """The camelCase key of each attribute in a SafeSecret."""
-_SHOWN_SEPARATELY: Final = ("not_before_ms", "expires_ms", *RECIPE)
+_SHOWN_SEPARATELY: Final = ("not_before_ms", "expires_ms", "always_canary", *RECIPE)
 """Attributes that `describe` does not list individually, because they are shown in other forms."""
 _OPTIONS: Final = OPTION_NAMES | {"if_version": "if-version", "keep_window": "keep-window", "no_canary": "no-canary"}
 _REQUEST_KEY: Final = rf"\b(?:{'|'.join(name for name in _OPTIONS if '_' in name)})\b"
@@ -91,15 +91,18 @@ def describe(attributes: Attributes) -> list[tuple[str, str]]:
 
 
 def _as_text(name: str, value: Any) -> str:
-    if value is True:
-        return "yes"
     return output.when(value) if is_time(name) else str(value)
 
 
 def changes(change: Attributes) -> list[str]:
     """Describe each attribute that a patch sets or clears, as in "expires cleared"."""
-    given = change.given().items()
-    return [f"{OPTION_NAMES.get(name, name)} {'cleared' if value is None else 'set'}" for name, value in given]
+    return [f"{OPTION_NAMES.get(name, name)} {_describe_change(value)}" for name, value in change.given().items()]
+
+
+def _describe_change(value: object) -> str:
+    if value is False:
+        return "turned off"
+    return "cleared" if value is None else "set"
 
 
 def rotates(change: Attributes) -> bool:

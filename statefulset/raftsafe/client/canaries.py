@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers import GAPS, HIDDEN, UNDONE_BY, Canary, CanaryVerdict, CanaryWorkload, FirstPod, Secret
-from raftsafe.model.canaries import Gap, Step, Waiver, Way
+from raftsafe.model.canaries import Evidence, Gap, Step, Waiver, Way
 from raftsafe.terminal import output
 lazy from raftsafe.model.kube.workloads import delete_command
 
@@ -26,12 +26,13 @@ MAX_PAGES: Final = 20
 At most a few dozen canaries run at once; the rest were undone and never followed up. After these pages, up to as many
 more each start at the next namespace, so that one namespace cannot hide the others.
 """
-NO_PROOF: Final = "no workload can show that the value works"
+NO_PROOF: Final = "no workload can test the value"
 _WAIVERS: Final[dict[str, str]] = {
     Waiver.PROMOTED: "without a complete test, because it was promoted{by}",
     Waiver.RESUMED: "without proof, because its pause was resumed{by}",
     Waiver.NO_CANARY: "untested, because it was written with --no-canary{by}",
     Waiver.NO_READER: "untested, because no running pod is known to read what it changes",
+    Waiver.NO_VERIFY: "untested, because no workload has `raftsafe.io/verify` any longer",
 }
 
 
@@ -88,6 +89,17 @@ def describe_canary(
     return f"{subject} is in a canary; one pod of {name_each(trying, namespace)} tries it, and the others {kept}"
 
 
+def describe_policy(secret: Secret) -> str:
+    """Say whether the writes of a secret get a canary without asking for one, and why."""
+    if secret.always_canary is True:
+        return "are tried in a canary, because of always-canary: yes"
+    if secret.always_canary is False:
+        return "go to all pods untried, because of always-canary: no"
+    if secret.verified:
+        return "are tried in a canary, because a workload has raftsafe.io/verify"
+    return "go to all pods untried, because no workload of its namespace has raftsafe.io/verify"
+
+
 def describe_undone(version: int, why: str) -> str:
     """Introduce the store's sentence about an undo. For a user's undo, that has the verb already."""
     outcome = why if why.startswith(UNDONE_BY) else f"undone: {why}"
@@ -103,6 +115,11 @@ def _reason_for(namespace: str, canary: Canary, verdict: CanaryVerdict | None, *
     if foreign and not failed_in:
         return "the cause is visible in the secret's namespace"
     return one_line(canary.why)
+
+
+def is_proved(verdict: CanaryVerdict) -> bool:
+    """Return whether a check or a probe has passed. A pod that has only kept running may fail with every request."""
+    return any(proof.evidence in (Evidence.CHECK, Evidence.PROBE) for proof in verdict.proofs)
 
 
 def can_try(first: FirstPod) -> bool:

@@ -262,6 +262,34 @@ class Rollout:
         return [pod for pod in self.counted if pod.login_ended and pod.tries_at_startup]
 
     @property
+    def _vouching(self) -> list[Standing]:
+        """The pods whose `verify` check judges the newest version, once all pods get that.
+
+        Another team's check may not use the secret at all, so it counts only if the owner has none.
+        """
+        if self.tried or self.awaits_applier:
+            return []
+        checking = [pod for pod in self.counted if _checks_version(pod, self.version)]
+        # Of these pods, only the applier is outside a canary.
+        owners = [pod for pod in checking if pod.outside_canary or self.name.startswith(f"{pod.namespace}/")]
+        return owners or checking
+
+    @property
+    def unchecked(self) -> list[Standing]:
+        """The pods whose check has no result for the newest version yet."""
+        return [pod for pod in self._vouching if pod.well is None or pod.is_checking]
+
+    @property
+    def failing(self) -> list[Standing]:
+        """The pods that fail their check with the newest version."""
+        return [pod for pod in self._vouching if pod.well is False and not pod.is_checking]
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether pods ask for the secret, and it is certain that none of them will get it."""
+        return bool(self.refused) and not (self.unlisted or self.tried or self.awaits_applier)
+
+    @property
     def blocking_pods(self) -> list[str]:
         """The pods that a StatefulSet waits for, in a canary or a restart, as namespace/name."""
         blocked = (first for first in self.first_pods if first.blocking_pod and first.namespace != HIDDEN)
@@ -338,6 +366,13 @@ class Rollout:
             **({} if self.verdict is None else {"verdict": to_json(self.verdict)}),
             **({} if self.pause is None else {"pause": to_json(self.pause)}),
         }
+
+
+def _checks_version(pod: Standing, version: int) -> bool:
+    used_version = pod.in_use if pod.pinned else pod.version
+    has_other_problem = bool(pod.reason) or pod.notification_failed
+    is_bystander = pod.outside_canary and pod.pinned
+    return pod.connected and pod.verifies and used_version == version and not (is_bystander or has_other_problem)
 
 
 def pod_json(pod: Pod, stranded_on: str) -> dict[str, Any]:

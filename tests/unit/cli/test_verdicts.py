@@ -1,7 +1,6 @@
 """Each outcome and each advice says what it rests on, and each wait names what it is for."""
 
 import json
-from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -12,6 +11,7 @@ from raftsafe.sidecar.wire.messages import Report
 
 from . import leader
 from .node_view import NAME, kubernetes
+from .rollouts.polls import simulate_clock
 
 __all__ = ["kubernetes"]  # fixtures
 
@@ -131,7 +131,7 @@ def test_status_names_the_workload_and_how_to_replace_a_pod_that_holds_it_up(
     add_outdated(kubernetes, ready=ready)
     add_outdated(kubernetes)
     slept = []
-    monkeypatch.setattr(rollout, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append))
+    simulate_clock(monkeypatch, slept)
     done = CliRunner().invoke(rollout.status, [NAME, "--wait", "--timeout", "5"], env=safe.env, catch_exceptions=False)
     assert done.exit_code == 3 and f"waiting for the restart of {WEB}" in done.stderr.splitlines()[0]
     assert done.stderr.count("kubectl -n payments delete pod web-0\n") == 2 * is_stuck, "while it waits, and at the end"

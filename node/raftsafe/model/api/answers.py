@@ -565,6 +565,7 @@ class Standing(Pod, frozen=True, kw_only=True):
     held: Annotated[str, doc("While `hold=yes` keeps it from becoming Ready: the last answer of `verify`.")] = ""
     held_version: Annotated[int, doc("The version of this secret for which it is held; 0 for none.")] = 0
     verified: Annotated[bool, doc("It was held for the newest version, and `verify` has passed with it.")] = False
+    is_checking: Annotated[bool, doc("`verify` has no result for its newest files yet.")] | UnsetType = UNSET
 
     @property
     def is_restart_due(self) -> bool:

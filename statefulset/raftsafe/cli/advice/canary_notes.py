@@ -1,6 +1,6 @@
 """Prints the plan of the canary that a write has begun, and the ways in which a wrong value could pass it.
 
-The write has already succeeded, so a lookup that fails or takes too long causes only a warning.
+The write has already succeeded, so a lookup that fails or takes too long is left out.
 """
 
 import contextlib
@@ -14,7 +14,7 @@ from raftsafe.cli import prose
 from raftsafe.cli.advice import held_traffic
 from raftsafe.client import canaries
 from raftsafe.client.errors import ClientError
-from raftsafe.client.merge import Rollout
+from raftsafe.client.merge import Rollout, full_name
 from raftsafe.client.rollouts import evidence, plan, rollouts
 from raftsafe.client.rollouts.plan import Remark
 from raftsafe.client.together import BackgroundCall
@@ -92,29 +92,39 @@ def _fetch_notes(client: Client, name: str, deadline: float, planned_by: float |
 
     `planned_by` ends the wait for the plan. It is None if nothing was written, so that a running canary is another's.
     """
-    why = "the store did not respond in time"
     if time.monotonic() >= deadline:
-        return _Notes("", [f"warning: the plan of the canary is unknown: {why}"])
+        return _Notes("", [])
     listing = BackgroundCall(functools.partial(evidence.ask_consumers, client, name))
     rollout = None
-    try:
+    with contextlib.suppress(ClientError):
         request: BackgroundCall[Rollout | None] = BackgroundCall(lambda: _ask_until_planned(client, name, planned_by))
         rollout = request.result_by(deadline, None)
-    except ClientError as error:
-        why = error.message
     if rollout is None:
-        return _Notes("", [f"warning: the plan of the canary is unknown: {why}"])
+        return _Notes("", [])
 
-    consumers = listing.result_by(deadline, Consumers(error=why))
-    remarks = evidence.gaps(rollout, consumers)
-    tunnel = client.connection.tunnel
-    if tunnel is not None:
-        lookup = BackgroundCall(functools.partial(find_held_traffic, tunnel.user.session, rollout, consumers))
-        remarks += lookup.result_by(deadline, [])
-    warnings = [canaries.describe_later_start(rollout.canary), *(f"warning: {remark}" for remark in remarks)]
+    consumers = listing.result_by(deadline, Consumers(error="the store did not respond in time"))
+    remarks = evidence.gaps(rollout, consumers) + _held_traffic_by(deadline, client, rollout, consumers)
+    warnings = [f"warning: {remark}" for remark in remarks]
     if rollout.is_blocked:
         warnings.append(f"hint: {canaries.describe_way_out(name)}")
-    return _Notes(_describe_plan(rollout), list(filter(None, warnings)), is_paused=rollout.is_paused)
+    return _Notes(_describe_plan(rollout), warnings, is_paused=rollout.is_paused)
+
+
+def warn_of_risks(client: Client, rollout: Rollout) -> None:
+    """Print those warnings about a planned canary that a command would not show by following it."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    listing = BackgroundCall(functools.partial(evidence.ask_consumers, client, rollout.name))
+    consumers = listing.result_by(deadline, Consumers())
+    for remark in evidence.risks(rollout, consumers) + _held_traffic_by(deadline, client, rollout, consumers):
+        prose.note(f"warning: {remark}")
+
+
+def _held_traffic_by(deadline: float, client: Client, rollout: Rollout, consumers: Consumers) -> list[Remark]:
+    tunnel = client.connection.tunnel
+    if tunnel is None:
+        return []
+    lookup = BackgroundCall(functools.partial(find_held_traffic, tunnel.user.session, rollout, consumers))
+    return lookup.result_by(deadline, [])
 
 
 def _ask_until_planned(client: Client, name: str, planned_by: float | None) -> Rollout:
@@ -143,9 +153,9 @@ def _describe_plan(rollout: Rollout) -> str:
         return canaries.describe_untried(rollout.version, verdict=rollout.verdict) if is_untried else ""
     if rollout.undone:
         return canaries.describe_canary(canary)
-    if canary.is_planned or canary.is_paused:
-        return plan.describe(canary)
-    return "the store has not chosen the pods that try it first yet"
+    if later_start := canaries.describe_later_start(canary):
+        return later_start
+    return plan.describe(canary) if canary.is_planned or canary.is_paused else ""
 
 
 def find_held_traffic(session: Session, rollout: Rollout, consumers: Consumers) -> list[Remark]:
@@ -154,8 +164,10 @@ def find_held_traffic(session: Session, rollout: Rollout, consumers: Consumers) 
     services_in = functools.cache(functools.partial(_read_services, session, budget))
     pods = {pod.group: pod for pod in consumers.consumers if pod.pod and not pod.leaving and pod.namespace != HIDDEN}
     held = [pods[first.workload] for first in rollout.first_pods if first.way == Way.HOLD and first.workload in pods]
+    # A pod that is held by an init container, and not by its sidecar, has not started its application.
+    not_started = {full_name(pod) for pod in rollout.pods if pod.verifies and not pod.holds}
     about: list[tuple[str, Remark]] = []
-    for pod in held:
+    for pod in (each for each in held if f"{each.namespace}/{each.pod}" not in not_started):
         with contextlib.suppress(ForbiddenError, UnavailableError):
             about += ((pod.group, remark) for remark in _traffic_to(session, pod, services_in(pod.namespace)))
     left_out = sorted({namespace for _, namespace in budget.left_out})

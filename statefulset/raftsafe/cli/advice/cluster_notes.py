@@ -35,24 +35,14 @@ _INJECTED: Final = "raftsafe.io/injected"
 _KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Pod")
 
 
-def warn_of_reverts(
-    client: Client, names: Collection[str], *, wrote_fields: bool = False, without_canary: Collection[str] = ()
-) -> None:
-    """Say what SafeSecrets will revert in these secrets, which the command has just changed.
-
-    `without_canary` are those that got a value without a canary, although their SafeSecret may ask for one.
-    """
+def warn_of_reverts(client: Client, names: Collection[str], *, wrote_fields: bool = False) -> None:
+    """Say what SafeSecrets will revert in these secrets, which the command has just changed."""
 
     def find(tunnel: Tunnel) -> Iterator[str]:
         for name, resource in _safe_secrets(tunnel, set(names)):
             text = drift.forecast(resource, _read(client, name), wrote_fields)
             if text:
                 yield f"warning: {text}"
-            if name in without_canary and (resource.get("spec") or {}).get("canary"):
-                yield (
-                    f"warning: this value goes to all pods untried: `canary: true` in the SafeSecret {name} does not "
-                    "apply to writes with `safe`, which must ask for a canary themselves"
-                )
 
     _print_lookup(client, find, "a SafeSecret will revert this")
 

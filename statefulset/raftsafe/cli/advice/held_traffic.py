@@ -18,20 +18,12 @@ _GKE_GROUPS: Final = "cloud.google.com/neg-status"
 _LATTICE_GATE_PREFIX: Final = "application-networking.k8s.aws/"
 _FAILS: Final = "can fail requests despite its hold"
 _OWN_CHECK: Final = "ignores readiness, and uses its own health check"
-_POINT_IT: Final = (
-    "point that at the path of `raftsafe.io/verify` with {}, or put a proxy such as an Ingress controller in between"
-)
-_GKE: Final = Remark(
-    f"{_FAILS}: GKE's container-native load balancer {_OWN_CHECK}",
-    _POINT_IT.format("a BackendConfig or a HealthCheckPolicy"),
-)
-_LATTICE: Final = Remark(
-    f"{_FAILS}: the load balancer of Amazon VPC Lattice {_OWN_CHECK}", _POINT_IT.format("a TargetGroupPolicy")
-)
+_USE_CONTAINER: Final = "test the value in an init container, with `raftsafe.io/verify: container NAME`"
+_GKE: Final = Remark(f"{_FAILS}: GKE's container-native load balancer {_OWN_CHECK}", _USE_CONTAINER)
+_LATTICE: Final = Remark(f"{_FAILS}: the load balancer of Amazon VPC Lattice {_OWN_CHECK}", _USE_CONTAINER)
 _NO_SERVICE: Final = Remark(
     "can fail requests or jobs despite its hold: no Service selects it, and a held pod still takes work from a queue",
-    "let it take work only once its check has passed, or leave `raftsafe.io/verify` to a web server that shares the "
-    "secret",
+    _USE_CONTAINER,
 )
 _HOST_PORT: Final = Remark(
     f"{_FAILS}: a held pod answers on its node's port", "let clients and load balancers use a Service instead"

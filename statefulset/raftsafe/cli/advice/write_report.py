@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from raftsafe.cli.advice import cluster_notes, write_warnings
-from raftsafe.client.advice import field_notes, unused_holds, write_notes
+from raftsafe.client.advice import field_notes, write_notes
 from raftsafe.client.advice import write as advised_write
 from raftsafe.client.advice.note import LOGINS_AT_RISK, Note
 from raftsafe.client.advice.write import Answer, Write
@@ -81,14 +81,15 @@ class Report:
             if write.concerns_applier(answer):
                 rotation_warnings.warn_of_logins(self._client, write.name)
         limit.report_left_out()
-        self._warn_of_bypassed_holds(results)
+        self._warn_of_unstored_way_out([write for write, _ in results])
         self._warn_of_cluster(results)
 
-    def _warn_of_bypassed_holds(self, results: Sequence[tuple[Write, Answer]]) -> None:
-        """Each check asks every node, so a large file gets only a few. `safe doctor` names the other secrets."""
-        unchecked = [(write, answer) for write, answer in results if unused_holds.may_bypass_hold(write, answer)]
-        for write, answer in _in_time(unchecked[:_FEW_SECRETS], "whether workloads hold"):
-            write_warnings.warn_of_bypassed_hold(self._client, write, answer)
+    def _warn_of_unstored_way_out(self, writes: Sequence[Write]) -> None:
+        """Below storage level 17, `always-canary: no` only removes a `yes`. One secret shows that for all."""
+        name = next((each.name for each in writes if each.request.always_canary is False and not each.is_dry_run), "")
+        with contextlib.suppress(ClientError):
+            if name and self._client.get(routes.GET_SECRET, name).data.always_canary is not False:
+                output.note("warning: the store keeps `always-canary: no` only from storage level 17; repeat it then")
 
     def _warn_of_regenerated(self, write: Write, answer: Answer) -> None:
         if not isinstance(write.request, Declared) or not field_notes.newly_generated(write, answer):
@@ -111,18 +112,11 @@ class Report:
 
     def _warn_of_reverts(self, changed: Sequence[tuple[Write, Answer]]) -> None:
         """Say which of these changes a SafeSecret will revert. A dry run leaves nothing to revert."""
-        written = []
-        without_canary = set()
-        for write, answer in changed:
-            if write.is_dry_run:
-                continue
-            written.append(write)
-            if write.changes_values(answer) and not write.has_canary:
-                without_canary.add(write.name)
+        written = [write for write, _ in changed if not write.is_dry_run]
         if written:
             names = [write.name for write in written]
             wrote_fields = any(write.writes_fields for write in written)
-            cluster_notes.warn_of_reverts(self._client, names, wrote_fields=wrote_fields, without_canary=without_canary)
+            cluster_notes.warn_of_reverts(self._client, names, wrote_fields=wrote_fields)
 
 
 class _NoteLimit:
@@ -169,7 +163,7 @@ def writes_of(client: Client, secrets: Sequence[Declared], *, is_dry_run: bool) 
         if len(names) > _FEW_SECRETS and secret.name not in stored:
             stored |= _list(client, namespace, names)
         if secret.name not in stored:
-            stored[secret.name] = write_warnings.read_for_put(client, secret.name, canary=False)
+            stored[secret.name] = write_warnings.read_for_put(client, secret.name)
     return [Write(each.name, each, stored.get(each.name), each.patterns, is_dry_run=is_dry_run) for each in secrets]
 
 

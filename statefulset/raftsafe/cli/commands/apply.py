@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from raftsafe.cli import answers, arguments, batches, blank_fields, effects, options, parsing, printing
+from raftsafe.cli import answers, arguments, batches, blank_fields, effects, following, options, parsing, printing
 from raftsafe.cli.advice.write_report import Report, writes_of
 from raftsafe.client import attributes, old_store
-from raftsafe.client.advice.write import has_added_canary
+from raftsafe.client.advice.write import Write, has_added_canary
 from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import ClientError, Tolerating
 from raftsafe.model import durations
@@ -91,7 +91,7 @@ def apply(
             salt: {generate: 'bytes:32'}   generated once by the store; see `safe rotate`
           for: [payments/api]              exactly these workloads; default: unchanged
           expires: 2027-01-31              through that day in UTC; or a time, or never; default: unchanged
-          always-canary: yes               try every new value, whoever writes it; default: unchanged
+          always-canary: yes               as with `safe put --always-canary`; default: unchanged
           canary: true                     as with `safe put --canary`
           pause: true                      and with --pause
         payments/token:
@@ -100,6 +100,8 @@ def apply(
     Everything is checked before the first write. Up to 256 secrets and 2 MiB of base64 are one batch, applied entirely
     or not at all. More are sent in several batches, and only each batch is atomic: after a failure the table shows
     which secrets were applied.
+
+    It follows the canaries of the secrets without `canary: true` as `safe put` does, and exits with the worst verdict.
 
     Kubernetes Secrets are accepted too:
 
@@ -136,23 +138,22 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
 
     Several batches are not atomic together, so a dry run checks all of them before the first write.
     """
-    outcome = batches.ApplyOutcome()
-    if secret_batches:
-        with options.client(timeout) as client:
-            old_store.refuse_for_patterns(client, (each for secret in secrets for each in secret.patterns.values()))
-            if any(secret.blank_fields for secret in secrets):
-                secret_batches = batches.split(
-                    blank_fields.check_declared(client, secrets, preview=False, ask_store=True)
-                )
-            if len(secret_batches) > 1:
-                _check_with_store(client, secret_batches, dry_run=False)
-            report = Report(client)
-            writes = writes_of(client, secrets, is_dry_run=False)
-            report.before(writes)
-            outcome = batches.send(client, secret_batches)
-            report.after(list(zip(writes, outcome.applied, strict=False)))  # after an error, the rest is not applied
-            results = ((secret.name, secret.result, secret) for secret in outcome.applied)
-            _note_canaries(client, secrets, results, is_dry_run=False)
+    if not secret_batches:
+        _show_success(secrets, batches.ApplyOutcome(), as_json)
+        return
+    client = click.get_current_context().with_resource(options.client(timeout))
+    old_store.refuse_for_patterns(client, (each for secret in secrets for each in secret.patterns.values()))
+    if any(secret.blank_fields for secret in secrets):
+        secret_batches = batches.split(blank_fields.check_declared(client, secrets, preview=False, ask_store=True))
+    if len(secret_batches) > 1:
+        _check_with_store(client, secret_batches, dry_run=False)
+    report = Report(client)
+    writes = writes_of(client, secrets, is_dry_run=False)
+    report.before(writes)
+    outcome = batches.send(client, secret_batches)
+    report.after(list(zip(writes, outcome.applied, strict=False)))  # after an error, the rest is not applied
+    results = ((secret.name, secret.result, secret) for secret in outcome.applied)
+    _note_canaries(client, secrets, results, is_dry_run=False)
     if not as_json:
         for secret in outcome.applied:
             effects.note(secret)
@@ -160,7 +161,18 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
         if len(secret_batches) > 1:
             _show_partial(outcome, as_json)
         raise outcome.error
-    _show_success(secrets, outcome, as_json)
+    applied = zip(writes, outcome.applied, strict=True)
+    repeated = {write.name for write, answer in applied if _is_on_trial(write, answer)}
+    with following.then_follow(client, outcome.applied, repeated):
+        _show_success(secrets, outcome, as_json)
+
+
+def _is_on_trial(write: Write, answer: AppliedSecret) -> bool:
+    """A pipeline that is run again changes nothing, and must not succeed while the canary of its first run waits."""
+    canary = write.stored.canary if write.stored is not None else None
+    if canary is None or canary.state != "running" or canary.is_rotation or write.request.canary:
+        return False
+    return canary.version == answer.version
 
 
 def _show_success(secrets: list[Declared], outcome: batches.ApplyOutcome, as_json: bool) -> None:
@@ -233,16 +245,18 @@ def _note_canaries(
     *,
     is_dry_run: bool,
 ) -> None:
-    """Report which of the requested canaries start, and which are skipped for lack of an earlier value.
+    """Report the canaries that start without being followed, and those that are skipped for lack of an earlier value.
 
     `results` has each secret's name, result, and the store's entry if there is one.
     """
     with_canary = {secret.name for secret in secrets if secret.canary}
     skipped = []
     started = []
+    added = []
     for name, result, entry in results:
-        is_added = entry is not None and has_added_canary(entry)
-        if name not in with_canary and not is_added:
+        if is_dry_run and entry is not None and has_added_canary(entry):
+            added.append(name)
+        elif name not in with_canary:
             continue
         if entry is not None and (entry.undone or entry.nothing_to_try):
             continue
@@ -252,6 +266,8 @@ def _note_canaries(
             started.append(name)
     if skipped:
         answers.note_canary_skipped(output.few(skipped, MAX_NAMES_SHOWN))
+    if added:
+        output.note(f"note: a canary would try the new value of {output.few(added, MAX_NAMES_SHOWN)}")
     if started:
         canary_notes.note_applied(client, started, is_dry_run=is_dry_run)
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from msgspec.structs import replace
 
-from raftsafe.cli import answers, arguments, effects, options, parsing
+from raftsafe.cli import answers, arguments, effects, following, options, parsing
 from raftsafe.cli.advice import write_warnings
 from raftsafe.cli.advice.write_report import Report
 from raftsafe.cli.input import times
@@ -86,17 +86,17 @@ def _will_be_tried(stored: Secret | None, change: Attributes, *, canary: bool, n
     """Return whether a value that has not been typed yet is going to get a canary."""
     if canary:
         return True
-    return stored is not None and bool(change.over(stored).always_canary) and not no_canary
+    return stored is not None and change.over(stored).requires_canary(verified=stored.verified) and not no_canary
 
 
-def _note_canary(client: Client, name: str, answer: Written, *, with_plan: bool) -> None:
-    """Report how the canary of a write proceeds, or that it was skipped because the secret was new or deleted."""
+def _note_canary(client: Client, write: Write, answer: Written, *, with_plan: bool) -> None:
+    """Report why a write has no canary after all, or the plan of one that the command does not follow."""
     if answer.nothing_to_try:
-        output.note(f"note: no canary: the value of {name} is the same as before, so there is nothing to try")
-    elif answer.untried:
-        answers.note_canary_skipped(name)
-    else:
-        canary_notes.note_put(client, name, with_plan=with_plan, version=answer.version)
+        output.note(f"note: no canary: the value of {write.name} is the same as before, so there is nothing to try")
+    elif answer.untried and write.has_canary:
+        answers.note_canary_skipped(write.name)
+    elif write.request.canary and not answer.undone:
+        canary_notes.note_put(client, write.name, with_plan=with_plan, version=answer.version)
 
 
 @click.command("put", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
@@ -136,7 +136,6 @@ def put(
 
     \b
       safe put payments/db --for payments/api            prompts
-      safe put payments/db --always-canary               one pod tries this and every later value first
       safe put payments/db < password.txt
       safe put payments/db --generate                    32 random letters and digits
       safe put web/cookie --generate key=bytes:32 --rotate-every 30d --overlap 1h
@@ -145,8 +144,13 @@ def put(
 
     Without --not-before and --expires the new version is always valid; --keep-window keeps the previous validity
     window. An empty value is refused without --allow-empty, because it usually comes from a command that failed.
-    Connected pods that are granted the secret get it moments after this command returns, unless it waits for a canary,
-    an applier or --not-before. To wait for them, run `safe rollout status NAME --wait`.
+
+    If a workload has `raftsafe.io/verify`, one pod tries the value first. The command then follows that canary, and
+    exits with 0 if the value has passed, with 1 if it was undone, and with 3 if it is still waiting or nothing has
+    tested it. --timeout does not limit that, and Ctrl-C leaves the canary running.
+
+    Otherwise, connected pods that are granted the secret get it moments after this command returns, unless it waits
+    for an applier or --not-before. To wait for them, run `safe rollout status NAME --wait`.
     """
     _check_canary_options(canary=canary, pause=pause, no_canary=no_canary)
     # Create the client before the prompt, so that nobody types a value and then learns that a setting is missing.
@@ -160,18 +164,12 @@ def put(
     @functools.cache
     def read_once() -> Secret | None:
         """Return the secret for the warnings, with at most one more request."""
-        if stored is not None:
-            return stored
-        if grants and not canary:
-            return None  # the read above found nothing; only a canary reads again, to warn of a mistyped name
-        return write_warnings.read_for_put(client, name, canary=canary, if_version=if_version)
+        return stored if grants else write_warnings.read_for_put(client, name)
 
     named = _named_fields(sources)
     if named:  # warn before the prompt, where the user can still stop
         is_tried = _will_be_tried(read_once(), change, canary=canary, no_canary=no_canary)
         report.check_fields(read_once(), named, canary=is_tried)
-    elif canary:
-        read_once()  # it warns if the name is new
     values = FieldValues(Sources(**sources), in_store=attributes.rotates(change))
     body = requests.Put(
         fields=values.data,
@@ -189,11 +187,11 @@ def put(
     answer = client.send(routes.PUT_SECRET, name, body)
     times.note_resolved(name)
     report.after([(write, answer)])
-    values.show(answer, f"{effects.describe_outcome(answer)} ({values.summary})", as_json)
-    if write.is_tried(answer) and not answer.undone:
-        _note_canary(client, name, answer, with_plan=not as_json)
-    if answer.version == 1 and not grants and not as_json:
-        output.note(f"no workload gets it yet; next: safe grant {name} NAMESPACE/SERVICEACCOUNT")
+    with following.then_follow(client, [answer]):
+        values.show(answer, f"{effects.describe_outcome(answer)} ({values.summary})", as_json)
+        _note_canary(client, write, answer, with_plan=not as_json)
+        if answer.version == 1 and not grants and not as_json:
+            output.note(f"no workload gets it yet; next: safe grant {name} NAMESPACE/SERVICEACCOUNT")
 
 
 @click.command("patch", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
@@ -222,14 +220,13 @@ def patch(
 
     \b
       safe patch payments/db --field password --generate
-      safe patch payments/db --field password --canary
-      safe patch payments/db --always-canary
       safe patch payments/db --field user < user.txt
       safe patch payments/db --remove old-password --expires never
 
     Values come from the same sources as for `safe put`. Concurrent changes by others are not lost. Changing only the
     validity window creates no new version. With --rotate-every or --overlap, a field of --generate keeps the value
-    that it has until its first rotation. While a canary tries another write, no field can be patched.
+    that it has until its first rotation. It follows its canary as `safe put` does. While a canary tries another
+    write, no field can be patched.
     """
     _check_canary_options(canary=canary, pause=pause, no_canary=no_canary)
     client = click.get_current_context().with_resource(options.client(timeout))
@@ -266,12 +263,13 @@ def patch(
     times.note_resolved(name)
     report.after([(write, answer)])
     text = f"{effects.describe_outcome(answer)} ({_describe_patch(values, remove, change)})"
-    if values is not None:
-        values.show(answer, text, as_json)
-    else:
-        answers.show(answer, as_json, text)
-    if body.fields and write.is_tried(answer) and not answer.undone:
-        _note_canary(client, name, answer, with_plan=not as_json)
+    with following.then_follow(client, [answer]):
+        if values is not None:
+            values.show(answer, text, as_json)
+        else:
+            answers.show(answer, as_json, text)
+        if body.fields:
+            _note_canary(client, write, answer, with_plan=not as_json)
 
 
 def _takes_values(sources: Mapping[str, Any], remove: Sequence[str], change: Attributes) -> bool:
@@ -296,7 +294,7 @@ def _read_for_patch(client: Client, name: str, *, in_store: bool, is_checked: bo
         return answers.read_before_change(client, name)
     if is_checked:
         return _read_if_visible(client, name)
-    return write_warnings.read_for_put(client, name, canary=False)
+    return write_warnings.read_for_put(client, name)
 
 
 def _named_fields(sources: dict[str, Any]) -> dict[str, None]:

@@ -38,6 +38,7 @@ def describe(record: Secret) -> str:
         ("created", output.when(record.created_ms)),
         ("updated", output.when(record.updated_ms)),
         *([("valid", "deleted")] if record.deleted else attributes.describe(record)),
+        ("new values", canaries.describe_policy(record)),
         *expiries.describe_certificates(record, time.time() * 1000),
         *rotations.describe_rotation(record, time.time() * 1000),
     ]

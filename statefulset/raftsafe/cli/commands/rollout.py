@@ -14,10 +14,8 @@ The command of `resume --check` runs with /bin/sh. It gets no standard input, an
 """
 
 import contextlib
-import dataclasses
-import math
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 import click
@@ -25,162 +23,30 @@ from click.core import ParameterSource
 
 from raftsafe.cli import answers, effects, options, parsing, prose
 from raftsafe.cli.advice import cluster_notes
-from raftsafe.cli.rollouts import status as status_lines
-from raftsafe.cli.rollouts.patience import DELIVERY_SECONDS, Patience
 from raftsafe.client import canaries
-from raftsafe.client.errors import CREDENTIALS_REFUSED, INTERRUPTED, REFUSED, UNAVAILABLE, ClientError, usage
+from raftsafe.client.errors import CREDENTIALS_REFUSED, REFUSED, UNAVAILABLE, ClientError, usage
 from raftsafe.model import shell
-from raftsafe.model.api import queries, requests, routes
-from raftsafe.model.api.answers import Canary, CanaryVerdict
+from raftsafe.model.api import requests, routes
 from raftsafe.sidecar.wire import reasons
-from raftsafe.terminal import output, signals
+from raftsafe.terminal import output
 lazy from raftsafe.cli.rollouts import check as canary_check
-lazy from raftsafe.cli.rollouts import check_command, check_pods, check_results, declared, outcome, rotation
-lazy from raftsafe.cli.rollouts.canary_story import CanaryStory
-lazy from raftsafe.cli.rollouts.undo import describe_cause, without_failed_pod
-lazy from raftsafe.client.merge import few_pods
-lazy from raftsafe.client.rollouts import evidence, gather_crashes, rollouts
-lazy from raftsafe.client.rollouts.obstacles import Obstacles
-lazy from raftsafe.client.rollouts.pending_restarts import PendingRestarts
-lazy from raftsafe.client.rollouts.rollouts import absent_hint
+lazy from raftsafe.cli.rollouts import check_command, check_pods, check_results, declared, outcome
+lazy from raftsafe.cli.rollouts import status as status_lines
+lazy from raftsafe.cli.rollouts.undo import without_failed_pod
+lazy from raftsafe.cli.rollouts.watch import Watch, explaining_interrupt
+lazy from raftsafe.client.merge import few_pods, full_name
+lazy from raftsafe.client.rollouts import gather_crashes, rollouts
 
 if TYPE_CHECKING:
     from raftsafe.client.connection import Connection
     from raftsafe.client.http import Client
     from raftsafe.client.merge import Rollout
-    from raftsafe.client.rollouts.crashes import Failure
-    from raftsafe.client.rollouts.hung_pods import HungPods
+    from raftsafe.model.api.answers import Standing
     from raftsafe.model.api.answers_changes import Written
 
-POLL_INTERVAL_SECONDS = 0.5
-"""The time between polls."""
-CENSUS_INTERVAL_SECONDS = 2.0
-"""The time until the next poll, after one that also listed pods from the API server."""
-UNDO_DELIVERY_SECONDS = 5.0
-"""How long to wait for an undo to reach the connected pods, so that the result does not look like a second failure."""
-MAX_NAMES_SHOWN = status_lines.MAX_NAMES_SHOWN
+MAX_NAMES_SHOWN = 5
 _REQUEST_SECONDS = 10.0
 """The limit for one request, in a command whose --timeout limits a whole wait."""
-
-
-def watch(
-    client: Client,
-    name: str,
-    deadline: float,
-    *,
-    follows_canary: bool = False,
-    story: CanaryStory | None = None,
-    until: Callable[[Rollout], bool] = lambda progress: False,
-    reverted: Canary | None = None,
-) -> Rollout:
-    """Poll the rollout until it completes, expires, is undone or stands at a pause. Raises ClientError.
-
-    It polls at least once, stops at `deadline` (monotonic seconds), and prints the progress whenever that changes.
-    Before it returns, `rollouts.account` corrects the result with the pods that exist in Kubernetes.
-    With `follows_canary`, the deadline moves while a canary or a restart makes progress. A `story` words the
-    progress of a canary, and `until` is one more reason to return. The undo of the `reverted` canary is ignored.
-    """
-    last_printed = ""
-    patience = Patience(deadline)
-    undo_due = math.inf
-    restarts = PendingRestarts()
-    obstacles = Obstacles(client)
-    while True:
-        progress = _without_undo(rollouts.ask(client, name), reverted)
-        interval = POLL_INTERVAL_SECONDS
-        if story is not None:
-            story.follow(progress)
-        if progress.undone:
-            delivered_by = time.monotonic() + UNDO_DELIVERY_SECONDS
-            undo_due = min(undo_due, deadline, delivered_by)
-        else:
-            undo_due = math.inf
-        if _is_undo_on_its_way(progress) and time.monotonic() < undo_due:
-            time.sleep(interval)
-            continue
-        if not last_printed and (later := canaries.describe_later_start(progress.canary)):
-            output.note(later)
-        if restarts.concern(progress):  # the store lists pods from the API server for this
-            progress = restarts.add_to(progress, evidence.ask_consumers(client, name))
-            interval = CENSUS_INTERVAL_SECONDS
-        if follows_canary:
-            deadline = patience.deadline_after(progress, time.monotonic())
-        seconds_left = deadline - time.monotonic()
-        # While a connected pod is behind, the API server's list of pods cannot make the rollout complete.
-        if not _is_behind(progress) or progress.expired or progress.undone or seconds_left <= 0:
-            polled_version = progress.version
-            progress = _without_undo(rollouts.account(client, progress), reverted)
-            if progress.version > polled_version:  # its restarts are not known yet
-                continue
-            interval = CENSUS_INTERVAL_SECONDS
-        for line in obstacles.news(progress, time.monotonic()):
-            output.note(line)
-        if _has_ended(progress) or until(progress) or seconds_left <= 0:
-            return progress
-        last_printed = status_lines.print_progress(progress, story, last_printed, time.monotonic())
-        time.sleep(min(interval, seconds_left))
-
-
-def _watch_to_the_end(
-    client: Client, name: str, deadline: float, follows_canary: bool, story: CanaryStory, reverted: Canary | None
-) -> Rollout:
-    """Like `watch`, but go on until a requested rotation has made its value current. Raises ClientError."""
-    delivered_version = 0
-    last_printed = ""
-    while True:
-        progress = watch(client, name, deadline, follows_canary=follows_canary, story=story, reverted=reverted)
-        if not progress.complete:
-            return progress
-        obstacle = rotation.find_obstacle(client, name, progress.version)
-        if obstacle is None:
-            return progress
-        if follows_canary and progress.version != delivered_version:
-            deadline = max(deadline, time.monotonic() + DELIVERY_SECONDS)
-        delivered_version = progress.version
-        if time.monotonic() >= deadline:
-            raise obstacle
-        if obstacle.message != last_printed:
-            output.note(obstacle.message)
-            last_printed = obstacle.message
-        time.sleep(POLL_INTERVAL_SECONDS)
-
-
-def _without_undo(progress: Rollout, reverted: Canary | None) -> Rollout:
-    if reverted and progress.canary and progress.undone and progress.canary.version == reverted.version:
-        return dataclasses.replace(progress, canary=None, verdict=None)
-    return progress
-
-
-def _is_behind(progress: Rollout) -> bool:
-    is_waiting = progress.tried or progress.awaits_applier or bool(progress.restarting)
-    return is_waiting or any(pod.reason and pod.connected for pod in progress.counted)
-
-
-def _has_ended(progress: Rollout) -> bool:
-    is_at_pause = progress.pause is not None and progress.pause.complete
-    return progress.complete or progress.expired or progress.undone or is_at_pause or _is_refused(progress)
-
-
-def _is_refused(progress: Rollout) -> bool:
-    """Return whether pods ask for the secret, and it is certain that none of them will get it."""
-    return bool(progress.refused) and not (progress.unlisted or progress.tried or progress.awaits_applier)
-
-
-def _is_undo_on_its_way(progress: Rollout) -> bool:
-    """Return whether a pod still has the undone version in its files, or has yet to recover from it."""
-    recovering = (pod for pod in progress.counted if pod.well is False and not pod.pinned)
-    return progress.undone and (any(recovering) or any(pod.reason == reasons.POD_BEHIND for pod in progress.counted))
-
-
-def _verdict_on(client: Client, progress: Rollout, followed: int) -> CanaryVerdict | None:
-    """Return the verdict on the `followed` version, or on the newest one if that is 0. Raises ClientError."""
-    version = followed or progress.version
-    if progress.verdict is not None and progress.verdict.version == version:
-        return progress.verdict
-    if version == progress.version:
-        return None
-    versions = client.get(routes.HISTORY, progress.name, queries.HistoryQuery(consistency="local")).data.versions
-    return next((each.verdict for each in versions if each.version == version and each.verdict), None)
 
 
 def _note_what_is_unknown(progress: Rollout, connection: Connection) -> None:
@@ -191,18 +57,7 @@ def _note_what_is_unknown(progress: Rollout, connection: Connection) -> None:
     answers.note_failures(progress.failures)
     if progress.unasked:  # store nodes that did not respond, and whose pods are not known
         output.note(f"not complete: {', '.join(progress.unasked)} may serve pods that are not listed here")
-        output.note(f"hint: {absent_hint(progress, connection)}")
-
-
-@contextlib.contextmanager
-def _explaining_interrupt(text: str) -> Iterator[None]:
-    """Say what Ctrl-C or a signal leaves behind."""
-    try:
-        with signals.as_interrupt():
-            yield
-    except KeyboardInterrupt:
-        output.note(f"\n{text}")
-        click.get_current_context().exit(INTERRUPTED)
+        output.note(f"hint: {rollouts.absent_hint(progress, connection)}")
 
 
 @contextlib.contextmanager
@@ -234,9 +89,10 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     Queries every node. A running pod that is not connected is waited for, and shown with the cause, unless it belongs
     to a Job. A pod that is not granted the secret is shown and not waited for.
 
-    An application that reads the secret only when it starts is waited for if `notify: restart` will replace its pod,
-    and is otherwise only shown. The first line also counts the pods whose notification failed. They do not change the
-    exit code, and neither do the pods listed as unhealthy. Before you revoke an old value, check `safe history --pods`.
+    An application that reads the secret only when it starts is waited for if its pod will be restarted, and is
+    otherwise only shown. The result of a pod's `verify` check is waited for too. The first line also counts the pods
+    whose notification failed, which do not change the exit code. Before you revoke an old value, check
+    `safe history --pods`.
 
     The pods of a lost member are waited for until they reconnect. Pods on a NotReady Kubernetes node are shown and not
     waited for: they may still run with an older version.
@@ -245,39 +101,38 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     unless the secret was written with `safe` since. It does not fail for an undone value that was then reverted there.
     After `safe rotate` with an overlap, it waits until the new value is current.
 
-    If the version has or had a canary, the last line begins with its outcome: passed, passed in part, untried, undone,
-    paused, not finished or ended. A canary that cannot prove the value is blocked until you remove the obstacle that
-    is named, or promote or undo the value.
+    If the version has or had a canary, the last line begins with its outcome: passed, undone, waiting or untried. A
+    canary that cannot test the value waits until you remove the obstacle that is named, or promote or undo the value.
 
     \b
     Exit codes:
       0  Every pod that is waited for has the version. This includes a
          secret that is granted to nobody or that no workload asks for,
          and a value that was promoted or that no running pod reads.
-      1  No pod gets the version: it has expired or is deleted, its canary
-         was undone, or the only pods that ask for it are not granted it.
+      1  Its canary was undone or replaced, pods fail their check with it,
+         it has expired or is deleted, or the only pods that ask for it are
+         not granted it.
       3  Not all pods have it yet, a workload asks for it and no pod has it,
-         it waits for its applier or for a restart, its canary is paused
-         or blocked, the pods could not all be listed, or your credential has
-         expired.
+         it waits for its applier or for a restart, its canary is paused or
+         blocked or had no check or probe, the pods could not all be listed,
+         or your credential has expired.
     """
-    story = CanaryStory()
     with _without_verdict_on_credentials(), options.client(_REQUEST_SECONDS) as client:
-        follows_canary = wait and ctx.get_parameter_source("timeout") is ParameterSource.DEFAULT
-        deadline = time.monotonic() + timeout if wait else 0.0
-        with _explaining_interrupt("Stopped watching. The rollout continues."):
+        is_patient = wait and ctx.get_parameter_source("timeout") is ParameterSource.DEFAULT
+        watch = Watch(client, name, time.monotonic() + timeout if wait else 0.0, is_patient=is_patient)
+        with explaining_interrupt("Stopped watching. The rollout continues."):
             if wait:
-                declared.wait_until_stored(client, name, deadline)
+                declared.wait_until_stored(client, name, watch.deadline)
                 declared.note_warnings(client, name)
-                reverted = declared.reverted_canary(client, name)
-                if reverted:
-                    output.note(f"note: the SafeSecret was reverted after {canaries.describe_canary(reverted)}")
-                progress = _watch_to_the_end(client, name, deadline, follows_canary, story, reverted)
+                watch.reverted = declared.reverted_canary(client, name)
+                if watch.reverted:
+                    output.note(f"note: the SafeSecret was reverted after {canaries.describe_canary(watch.reverted)}")
+                progress = watch.through_rotation()
             else:
                 if obstacle := declared.find_obstacle(client, name):
                     output.note(f"warning: {obstacle.message}")
-                progress = watch(client, name, deadline, story=story)
-        verdict = _verdict_on(client, progress, story.own_version)
+                progress = watch.poll()
+        fate = status_lines.read_fate(client, progress, watch.story.own_version)
         failures = gather_crashes.of_rollout(client, progress)
     if as_json:
         output.say_json(progress.as_json())
@@ -291,48 +146,30 @@ def status(ctx: click.Context, name: str, wait: bool, timeout: float, as_json: b
     if progress.unlisted:
         output.note(f"warning: running pods that are not connected may be missing: {progress.unlisted}")
         output.note("hint: with the permission to list the pods that are granted it, `safe` lists them itself")
-    status_lines.warn_of_failing_applier(progress)
     status_lines.hint_at_holding_applier(progress)
-    _warn_of_failures(progress, failures)
-    if not as_json:
-        _print_outcome(progress, story.own_version, verdict)
-    if outcome.is_superseded_undo(progress, verdict):
-        ctx.exit(REFUSED)
-    _exit_unless_complete(ctx, name, progress)
-
-
-def _print_outcome(progress: Rollout, followed: int, verdict: CanaryVerdict | None) -> None:
-    if verdict is not None and outcome.is_superseded_undo(progress, verdict):
-        prose.say("\n".join(describe_cause(verdict)))
-    if line := outcome.describe(progress, followed, verdict):
-        output.advise(line)  # never wrapped, because scripts read the first word of the last line
-
-
-def _warn_of_failures(progress: Rollout, failures: Sequence[Failure | HungPods]) -> None:
-    """Warn of the pods that crash or hang, or else of failing checks, so that only one remedy is named."""
     for failure in failures:
         prose.note(f"warning: {failure.describe()}")
         prose.note(f"hint: {failure.remedy()}")
-    if not failures:
-        status_lines.warn_of_failing_checks(progress)
+    result = outcome.decide(progress, fate, awaits_all_pods=True)
+    if result.line and not as_json:
+        status_lines.print_earlier_undo(progress, fate)
+        output.advise(result.line)  # never wrapped, because scripts read the first word of the last line
+    _require_deliverable(name, progress)
+    ctx.exit(result.exit_code)
 
 
-def _exit_unless_complete(ctx: click.Context, name: str, progress: Rollout) -> None:
-    """End `status` with the exit code that its help promises."""
+def _require_deliverable(name: str, progress: Rollout) -> None:
+    """Raise ClientError if no pod is going to get the secret."""
     if progress.expired:
         hint = f"put a new value, or `safe patch {name} --expires TIME` (or never)"
         raise ClientError(
             f"{name} has expired: no pod gets it any more", code=reasons.EXPIRED, exit_code=REFUSED, hint=hint
         )
-    if _is_refused(progress):
+    if progress.is_refused:
         account = f"{progress.refused[0].namespace}/{progress.refused[0].serviceaccount}"
         hint = f"check the pod's serviceAccountName; if it is right: safe grant {name} {shell.names(account)}"
         message = f"no pod gets {name}: it is not granted to {account}, whose pod asks for it"
         raise ClientError(message, code=reasons.NOT_GRANTED, exit_code=REFUSED, hint=hint)
-    if progress.undone:
-        ctx.exit(REFUSED)
-    if not progress.complete:
-        ctx.exit(UNAVAILABLE)
 
 
 @rollout.command(short_help="Let a paused canary continue, if your check passes.")
@@ -398,7 +235,7 @@ def resume(
     ):
         deadline = time.monotonic() + timeout
         # A pipeline can get here before its SafeSecret is stored, and would then find nothing to check.
-        with _explaining_interrupt("Stopped. Nothing was checked."):
+        with explaining_interrupt("Stopped. Nothing was checked."):
             declared.wait_until_stored(client, name, deadline)
         secret = answers.read_before_change(client, name)
         why_not_needed = canary_check.why_not_needed(client, secret, if_version)
@@ -407,7 +244,7 @@ def resume(
             return
         has_timeout = ctx.get_parameter_source("timeout") is not ParameterSource.DEFAULT
         checks = check_pods.PodChecks(check, workloads, deadline if has_timeout else None)
-        with _explaining_interrupt("Stopped. The canary stays paused."):
+        with explaining_interrupt("Stopped. The canary stays paused."):
             verdict = checks.run(client, name, secret.version)
         if isinstance(verdict, check_results.FailedCheck):
             canary_check.undo(client, name, secret.version, verdict)
@@ -443,15 +280,31 @@ def _show_nothing_to_check(name: str, version: int, why: str, as_json: bool) -> 
 @options.if_version_option
 @options.name_json_and_timeout
 def promote(name: str, if_version: int | None, as_json: bool, timeout: float) -> None:
-    """Finish `safe put --canary` early: all pods get the new version now, without proof that it works.
+    """Finish a canary early: all pods get the new version now, although it has not passed its check.
 
     Nothing rolls it back automatically afterwards. If it turns out to be wrong, use `safe rollback`.
     """
     with options.client(timeout) as client:
+        failing = _failing_first_pods(client, name)
         answer = client.send(routes.PATCH_SECRET, name, requests.Patch(promote=True, if_version=if_version))
         cluster_notes.warn_of_reverts(client, [name], wrote_fields=True)
     when = "after the applier" if answer.in_progress and answer.in_progress.applier == "waiting" else "now"
     answers.show(answer, as_json, f"{name} version {answer.version} is promoted: all pods get it {when}")
+    for pod in failing[:MAX_NAMES_SHOWN]:
+        why = canaries.one_line(pod.held or pod.unwell)
+        output.note(f"warning: {canaries.name_pod(full_name(pod))} has not passed its check with this version: {why}")
+    if failing:
+        output.note(f"hint: nothing undoes the value now; to go back: safe rollback {name}")
+
+
+def _failing_first_pods(client: Client, name: str) -> list[Standing]:
+    """Return the pods that are held for the version on trial, or are unhealthy with it, as far as that is known."""
+    try:
+        progress = rollouts.ask(client, name)
+    except ClientError:
+        return []
+    connected = (pod for pod in progress.counted if pod.connected)
+    return [pod for pod in connected if pod.held_version == progress.version or (pod.in_canary and pod.well is False)]
 
 
 @rollout.command(short_help="Undo a running canary.")
@@ -463,8 +316,7 @@ def promote(name: str, if_version: int | None, as_json: bool, timeout: float) ->
 )
 @options.name_json_and_timeout
 def undo(name: str, reason: str | None, as_json: bool, timeout: float) -> None:
-    """Undo `safe put --canary`: the pods in the canary go back to the previous version, and no other pod uses the new
-    one.
+    """Undo a canary: its pods go back to the previous version, and no other pod uses the new one.
 
     With an applier and overlap, the undone value stays valid until its overlap has passed. For a version that all pods
     have, use `safe rollback`.

@@ -4,14 +4,13 @@ from typing import TYPE_CHECKING
 
 import click
 
-from raftsafe.cli import answers, options, parsing
+from raftsafe.cli import answers, following, options, parsing
 from raftsafe.cli.advice import cluster_notes, rotation_warnings
 from raftsafe.client.errors import ClientError, usage
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import Written
 from raftsafe.terminal import output
-lazy from raftsafe.cli.advice import canary_notes
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -65,9 +64,8 @@ def _has_skipped_applier(answer: Written) -> bool:
     "--force", is_flag=True, help="Stop waiting for the applier, or for the pods that block the current step."
 )
 @click.option("--now", is_flag=True, help="Replace the next, current and previous values at once, without a canary.")
-@click.option("--canary", is_flag=True, hidden=True)
 @options.name_json_and_timeout
-def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeout: float) -> None:
+def rotate(name: str, force: bool, now: bool, as_json: bool, timeout: float) -> None:
     """Rotate the generated fields of a secret, as its schedule would.
 
     \b
@@ -75,29 +73,26 @@ def rotate(name: str, force: bool, now: bool, canary: bool, as_json: bool, timeo
       safe rotate web/cookie
       safe rotate web/cookie --now       the value is compromised
 
+    If the new value gets a canary, the command follows it as `safe put` does.
+
     With overlap, the store takes the further steps as pods confirm them, and `safe get` shows the progress. After
     --force, the pods that were not waited for may reject their peers. After --now, each pod may do so, or fail to log
     in, until it has loaded the new value. --now still waits for an applier, and the old value is valid until then.
     """
-    # The option exists only to explain what to use instead.
-    if canary:
-        hint = (
-            f"`safe put {name} --canary` tests a new value on a few pods first; rotations use a canary if the secret "
-            "was put with --generate and --canary, or its SafeSecret has `canary: true`"
-        )
-        raise usage("rotate has no option --canary", hint)
     if force and now:
         raise usage("--force and --now cannot be combined", "--now does not wait for any pod")
     with options.client(timeout) as client:
         answer = client.send(routes.ROTATE, name, requests.Rotate(force=force, now=now))
         cluster_notes.warn_of_reverts(client, [name])
         secret = _read_after_rotation(client, name)
-        _report(name, answer, secret, force=force, now=now, as_json=as_json)
-        if secret is not None and secret.applier:
-            rotation_warnings.warn_of_logins(client, name)
-        cluster_notes.warn_of_secret_users(client, [name], has_applier=bool(secret and secret.applier))
-        if secret is not None and secret.tries_rotations and not now:
-            canary_notes.note_put(client, name, with_plan=False)
+        has_canary = secret is not None and secret.tries_rotations and not (now or force)
+        with following.then_follow(client, [answer], [name] if has_canary else []):
+            _report(name, answer, secret, force=force, now=now, as_json=as_json)
+            if _is_rotating(secret) and not (now or has_canary or as_json):
+                output.note(f"follow the rotation: safe get {name}")
+            if secret is not None and secret.applier:
+                rotation_warnings.warn_of_logins(client, name)
+            cluster_notes.warn_of_secret_users(client, [name], has_applier=bool(secret and secret.applier))
 
 
 def _report(name: str, answer: Written, secret: Secret | None, *, force: bool, now: bool, as_json: bool) -> None:
@@ -114,5 +109,3 @@ def _report(name: str, answer: Written, secret: Secret | None, *, force: bool, n
     if now:
         _note_kept_fields(name, secret)
         _note_kept_version(answer, secret)
-    elif _is_rotating(secret) and not as_json:
-        output.note(f"follow the rotation: safe get {name}")

@@ -37,8 +37,8 @@ _HELP: Final = {
     "pods use the new one, such as 1h.",
     "applier": "Give each new version to this workload first, and to the others once its verify has confirmed it, or "
     "never. Default: unchanged.",
-    "always_canary": "Try this and every later value in a canary, whoever writes it. Without a value, it means yes. "
-    "Default: unchanged.",
+    "always_canary": "yes: try every new value in a canary, also if workloads have only probes. no: try none, even if "
+    "a workload has `raftsafe.io/verify`. Without a value, it means yes. Default: unchanged.",
 }
 _METAVARS: Final = {"applier": "NAMESPACE/SERVICEACCOUNT", "always_canary": "[yes|no]"}
 _RESOLVED_KEY: Final = "raftsafe.resolved_times"
@@ -89,12 +89,12 @@ def parse_attribute(name: str, text: str, now: float) -> Any:
         raise ValueError(f"expected {_METAVARS.get(name, 'another value')}, or never") from None
 
 
-def _parse_switch(text: str) -> bool | None:
-    """Return True for `yes`, and for `no` None, which clears an attribute. Raises ValueError."""
+def _parse_switch(text: str) -> bool:
+    """Raises ValueError."""
     is_on = habits.SWITCH_WORDS.get(text.lower())
     if is_on is None:
         raise ValueError("expected yes or no")
-    return is_on or None
+    return is_on
 
 
 def option_error(text: str, expected: str) -> click.BadParameter:

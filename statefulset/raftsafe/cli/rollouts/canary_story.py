@@ -1,4 +1,4 @@
-"""Words the progress of a canary for `safe rollout status`: a line for each step of its plan. Pure.
+"""Words the progress of a canary for the command that follows it: a line for each step of its plan. Pure.
 
 A line says only what a poll has shown, so a step that ends between two polls has none.
 """
@@ -30,12 +30,18 @@ class _Line(NamedTuple):
     """For how long nothing else is expected to happen."""
 
 
+def introduce(name: str, version: int) -> str:
+    return f"following the canary of {name} version {version}"
+
+
 class CanaryStory:
     """Follows the canaries of one secret across the polls of its rollout."""
 
-    def __init__(self) -> None:
-        self.own_version = 0
-        """The version that the outcome is about: the first that was seen in a canary, or 0."""
+    def __init__(self, written_version: int = 0) -> None:
+        """A command that has written a version introduces its canary itself."""
+        self.own_version = written_version
+        """The version that the outcome is about: the written one, or the first that was seen in a canary, or 0."""
+        self._written_version = written_version
         self._version = 0
         """The version whose canary was last seen running, or 0."""
         self._told: set[Hashable] = set()
@@ -48,7 +54,7 @@ class CanaryStory:
         if rollout.canary is None or not rollout.tried:
             return
         if not self.own_version or rollout.canary.is_rotation:
-            self.own_version = rollout.version
+            self.own_version = max(self.own_version, rollout.version)
 
     def tell(self, rollout: Rollout, summary: str, now: float, wall_seconds: float) -> list[str]:
         """Return the new lines about a running canary. `summary` is added if it stands still; `now` is monotonic."""
@@ -59,9 +65,11 @@ class CanaryStory:
             self._told = set()
             self._held_since = {}
             self._first_seen = now
-        lines = [_Line(f"following the canary of {rollout.name} version {rollout.version}")]
-        is_late = now - self._first_seen >= _USUAL_PLANNING_SECONDS and not canaries.describe_later_start(canary)
-        if is_late and not canary.is_planned:
+            self._quiet_until = now + SILENCE_SECONDS
+        lines = [] if rollout.version == self._written_version else [_Line(introduce(rollout.name, rollout.version))]
+        if later_start := canaries.describe_later_start(canary):
+            lines.append(_Line(later_start))
+        elif not canary.is_planned and now - self._first_seen >= _USUAL_PLANNING_SECONDS:
             lines.append(_Line("waiting for the store to choose the pods that go first"))
         lines += _present_lines(rollout, canary, wall_seconds)
         if rollout.is_blocked:

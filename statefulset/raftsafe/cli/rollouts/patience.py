@@ -1,4 +1,4 @@
-"""Decides for how long `safe rollout status --wait` follows a canary or a restart if it has no --timeout. Pure."""
+"""Decides for how long a command follows a canary or a restart, unless the user has set a limit. Pure."""
 
 from typing import TYPE_CHECKING, Final
 
@@ -48,4 +48,6 @@ def _has_limited_wait(rollout: Rollout) -> bool:
     """Return whether the canary waits for something that the store ends by itself. A pause has no time limits."""
     if rollout.is_paused or rollout.is_blocked:
         return False
+    if rollout.tried and rollout.canary is not None and rollout.canary.behind:
+        return True  # the earlier canary ends, or gives way once it waits for a user
     return any(first.step in _LIMITED_STEPS for first in rollout.first_pods)

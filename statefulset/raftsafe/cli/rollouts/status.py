@@ -5,30 +5,34 @@ import time
 from typing import TYPE_CHECKING
 
 from raftsafe.cli import prose
-from raftsafe.cli.rollouts import table, undo
+from raftsafe.cli.rollouts import outcome, table, undo
 from raftsafe.cli.rollouts.canary_story import describe_steps
+from raftsafe.cli.rollouts.outcome import Fate
 from raftsafe.cli.rollouts.summary import applier_cause, name_restarting, on_undone_version, summarize
 from raftsafe.client import appliers, canaries
 from raftsafe.client.merge import few_pods, key
-from raftsafe.model.api.answers import Standing
+from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers_consumers import Consumers
 from raftsafe.terminal import output
 lazy from raftsafe.client.rollouts import present_value
 
 if TYPE_CHECKING:
     from raftsafe.cli.rollouts.canary_story import CanaryStory
+    from raftsafe.client.http import Client
     from raftsafe.client.merge import Rollout
 
 MAX_NAMES_SHOWN = 5
 
 
-def print_progress(progress: Rollout, story: CanaryStory | None, last_state: str, now: float) -> str:
+def print_progress(progress: Rollout, story: CanaryStory, last_state: str, now: float) -> str:
     """Print what has changed since the last poll, and return the present state in words. `now` is monotonic."""
     progress = _without_silent_pods(progress)
     summary = summarize(progress)
+    if progress.complete and progress.unchecked:
+        summary += "; waiting for the result of `verify`"
     blocking = _describe_blocking(progress)
     state = "\n".join([_describe_restart(progress) or summary, *blocking])
-    if story is not None and progress.tried and not progress.awaits_applier:
+    if progress.tried and not progress.awaits_applier:
         for line in story.tell(progress, summary, now, time.time()):
             prose.note(line)
     elif state != last_state:
@@ -74,6 +78,30 @@ def print_rollout(progress: Rollout, *, has_followed: bool = False) -> None:
         output.say(output.table(("POD", "SERVICEACCOUNT", "NODE", "HAS", "WHY"), rows))
 
 
+def read_fate(client: Client, progress: Rollout, followed: int) -> Fate:
+    """Return the fate of the version whose canary was `followed`, or for 0 of the newest one. Raises ClientError."""
+    version = followed or progress.version
+    verdict = progress.verdict if progress.verdict is not None and progress.verdict.version == version else None
+    if verdict is not None or version == progress.version:
+        return Fate(version, verdict, had_canary=bool(followed))
+    history = client.get(routes.HISTORY, progress.name, queries.HistoryQuery(consistency="local")).data
+    return outcome.trace(version, history.versions)
+
+
+def print_verdict(progress: Rollout, fate: Fate) -> None:
+    """Print what a writer must know above the outcome of its canary."""
+    if fate.version == progress.version or progress.undone:
+        print_rollout(undo.without_failed_pod(progress), has_followed=True)
+        note_steps(progress)
+    print_earlier_undo(progress, fate)
+
+
+def print_earlier_undo(progress: Rollout, fate: Fate) -> None:
+    """Print why the followed version was undone, if the secret has been written since."""
+    if fate.verdict is not None and outcome.is_superseded_undo(progress, fate.verdict):
+        prose.say("\n".join(undo.describe_cause(fate.verdict)))
+
+
 def note_steps(progress: Rollout) -> None:
     """Print where the plan of a running canary stands."""
     for line in describe_steps(progress, time.time()):
@@ -94,34 +122,6 @@ def note_what_is_awaited(progress: Rollout) -> None:
         # Without the consumers, each pod counts as a workload, and the table has listed them all.
         for sentence in present_value.describe_failing_checks(progress, Consumers())[:1]:
             prose.note(f"warning: {sentence}")
-
-
-def warn_of_failing_checks(progress: Rollout) -> None:
-    """Say so if the newest version passes `verify` in no pod. Outside a canary, nothing undoes such a version."""
-    if progress.canary is not None or progress.awaits_applier or progress.version == 1:
-        return
-    checked = [pod for pod in progress.counted if _checks_version(pod, progress.version)]
-    if not checked or any(pod.well is not False for pod in checked):
-        return
-    output.note(f"warning: every pod that checks version {progress.version} fails its check, and nothing undoes that")
-    output.note(f"hint: if the previous value works, go back to it: safe rollback {progress.name}")
-
-
-def _checks_version(pod: Standing, version: int) -> bool:
-    used_version = pod.in_use if pod.pinned else pod.version
-    has_other_problem = bool(pod.reason) or pod.notification_failed
-    return pod.connected and pod.verifies and used_version == version and not (pod.outside_canary or has_other_problem)
-
-
-def warn_of_failing_applier(progress: Rollout) -> None:
-    """Warn that the version may not work although all pods have it. A change that waits is reported as such."""
-    applier_pods = (pod for pod in progress.pods if pod.outside_canary and not pod.pinned)
-    if not progress.awaits_applier and any(pod.connected and pod.well is False for pod in applier_pods):
-        output.note(
-            f"warning: the applier of {progress.name} fails its check, so the system that it updates may refuse the "
-            "current login, or accept a retired one"
-        )
-        output.note("hint: the applier's log has the cause")
 
 
 def hint_at_holding_applier(progress: Rollout) -> None:

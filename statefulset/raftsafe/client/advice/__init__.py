@@ -6,7 +6,6 @@ field_notes.py      has the rules about added, emptied and removed fields
 setting_notes.py    has those about grants, the applier, rotation and the validity window
 input_notes.py      finds what looks like a mistake in the values
 workload_notes.py   finds workloads that miss a write, and grants that reach none
-unused_holds.py     finds workloads with `hold=yes` that get a value without a canary
 unread_fields.py    names fields that no pod reads; near_misses.py finds the name that was probably meant
 typos.py            puts that name before a remedy
 unrequested.py      finds workloads that get secrets which they never asked for

@@ -44,11 +44,9 @@ class Write(msgspec.Struct, frozen=True, dict=True):
     @property
     def has_canary(self) -> bool:
         """Whether it asks for a canary, or the stored secret does."""
-        return self.request.canary or (self.stored is not None and self.request.lacks_canary(self.stored))
-
-    def is_tried(self, answer: Answer) -> bool:
-        """Like `has_canary`, but also if the secret could not be read."""
-        return self.has_canary or has_added_canary(answer)
+        stored = self.stored
+        is_required = stored is not None and self.request.lacks_canary(stored, verified=stored.verified)
+        return self.request.canary or is_required
 
     @property
     def values(self) -> dict[str, bytes]:

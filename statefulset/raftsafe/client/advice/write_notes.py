@@ -29,8 +29,8 @@ def before(write: Write) -> Iterator[Note]:
     if lone_applier:
         yield Note("OnlyApplierGranted", lone_applier)
 
-    has_canary = write.request.canary or write.attributes.tries_rotations
-    if write.request.patterns and not has_canary:
+    keeps_canary = write.has_canary or write.attributes.tries_rotations
+    if write.request.patterns and not keeps_canary and not (stored and stored.tries_changes):
         option = "--canary" if write.is_put else "`canary: true`"
         yield from setting_notes.about_lost_canary(stored, option)
 
@@ -62,8 +62,7 @@ def about_contents(answer: Answer, *, is_dry_run: bool) -> Iterator[Note]:
     """Yield what the store has found wrong with the values, and what it did about that."""
     for warning in answer.warnings:
         if warning.code == CANARY_ADDED:
-            yield Note("CanaryAdded", warning.message, subject=answer.name, level="note")
-            continue
+            continue  # the writer follows that canary
         reason = _CONTENT_REASONS.get(warning.code, "InvalidCertificate")
         yield Note(reason, warning.message, subject=answer.name)
     if answer.in_progress:

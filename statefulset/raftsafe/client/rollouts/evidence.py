@@ -26,16 +26,15 @@ MAX_NAMES_SHOWN: Final = 5
 _WEAK: Final[dict[str, Remark]] = {
     Evidence.START: Remark(
         "it has no readiness probe that does more than open a port, so only a crash counts",
-        f"if it serves HTTP, add {VERIFY} with a port from its `ports` and a path that needs the secret, and otherwise "
-        "a `readinessProbe` that does",
+        f"add {VERIFY} with a path that needs the secret or, for a worker, `raftsafe.io/verify: container NAME`",
     ),
     Evidence.NOTIFICATION: Remark(
         "nothing checks it after its reload", f"add {VERIFY} with a path that needs the new value, or use {RESTART}"
     ),
 }
 _NO_PORT: Final = Remark(
-    "is neither checked nor held, because no container declares the port in `raftsafe.io/verify`",
-    "if it serves that port, add it to the container's `ports`",
+    "is neither checked nor held, because no container declares the port name in `raftsafe.io/verify`",
+    "if it serves that port, write its number instead",
 )
 _STOPS_ALL: Final = Remark(
     "is down until the undo if the value is wrong: its update stops all its pods before a new one is Ready",
@@ -67,7 +66,7 @@ def gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -> list[Re
     if rollout.canary is not None and rollout.first_pods:
         remarks = list(dict.fromkeys(plan.obstacles(rollout.canary, namespace)))[: 2 * MAX_NAMES_SHOWN]
         about += _weak_spots(rollout.canary, consumers)
-    remarks += present_value.failing_checks(rollout, consumers, namespace)
+    remarks += risks(rollout, consumers, namespace)
     planned = {first.workload for first in rollout.first_pods}
     for workload, cause in _without_pods(rollout, consumers):
         if workload not in planned:
@@ -77,6 +76,15 @@ def gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -> list[Re
         problem = f"workloads without pods could not be listed: {consumers.error}"
         remarks.append(Remark(problem, "keep the old value valid until those have run"))
     return remarks
+
+
+def risks(rollout: Rollout, consumers: Consumers, namespace: str = "") -> list[Remark]:
+    """Return the harm that the canary itself may do. Unlike the other gaps, no step and no verdict shows this."""
+    stopping = {pod.group for pod in consumers.consumers if pod.stops_all_pods}
+    first_turn = plan.first_turn(rollout.canary) if rollout.canary is not None and rollout.first_pods else []
+    restarted = (first.workload for first in first_turn if first.way != Way.RELOAD)
+    outages = grouped(((workload, _STOPS_ALL) for workload in restarted if workload in stopping), namespace)
+    return present_value.failing_checks(rollout, consumers, namespace) + outages
 
 
 def describe_gaps(rollout: Rollout, consumers: Consumers, namespace: str = "") -> list[str]:
@@ -106,7 +114,7 @@ def describe_unproved(evidence: Mapping[str, str], rollout: Rollout, consumers: 
 
 
 def _weak_spots(canary: Canary, consumers: Consumers) -> Iterator[tuple[str, Remark]]:
-    """Yield the workloads that try the version, but may not notice a wrong one or may be down with it."""
+    """Yield the workloads that try the version, but may not notice a wrong one."""
     trying = list(filter(canaries.can_try, canary.first_pods))
     evidence = {first.workload: first.evidence for first in trying}
     lacking_port = {pod.group for pod in consumers.consumers if pod.lacks_check_port}
@@ -115,10 +123,6 @@ def _weak_spots(canary: Canary, consumers: Consumers) -> Iterator[tuple[str, Rem
         yield workload, Remark(f"may not notice a wrong value: {cause}", remedy)
     if Evidence.CHECK not in evidence.values():  # otherwise, it is a worker with the annotations of a web server
         yield from ((workload, _NO_PORT) for workload in evidence if workload in lacking_port)
-    stopping = {pod.group for pod in consumers.consumers if pod.stops_all_pods}
-    for first in plan.first_turn(canary):
-        if first.way != Way.RELOAD and first.workload in stopping:
-            yield first.workload, _STOPS_ALL
 
 
 def _unprotected(evidence: Mapping[str, str], consumers: Consumers) -> Iterator[str]:

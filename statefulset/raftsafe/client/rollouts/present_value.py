@@ -3,7 +3,6 @@
 Either that value has stopped working, or the check is broken, and would undo a right value too.
 """
 
-import re
 from collections.abc import Iterator
 from typing import Final
 
@@ -12,55 +11,11 @@ from raftsafe.client.merge import Rollout, full_name
 from raftsafe.client.rollouts.plan import Remark
 from raftsafe.model.api.answers import Standing
 from raftsafe.model.api.answers_consumers import Consumers
-from raftsafe.sidecar.wire.reasons import TIMED_OUT, NotifyWords
 
 _MAX_WORKLOADS_SHOWN: Final = 5
-_STATUS: Final = re.compile(re.escape(NotifyWords.ANSWERED) + r"(\d{3})\b")
-_ONLY_LOOPBACK: Final = re.compile(r"listens only on (?:(?:127\.[\d.]+|::1)(?:, )?)+\)")
-_REFUSED_HOST: Final = (400, 403, 421)
-"""How servers answer a Host header that they do not expect. Django answers 400, and Rails 403."""
-_NO_SUCH_PATH: Final = (404, 405)
-
-_ADD_PROTO: Final = (
-    "a redirect never passes, so use a path that needs no login, and if the application redirects to HTTPS, add a "
-    'header, as in `raftsafe.io/verify: ":8080/checkout header=X-Forwarded-Proto:https"`'
-)
-_ADD_HOST: Final = (
-    "if the application accepts only certain host names, add one, as in "
-    '`raftsafe.io/verify: ":8080/checkout header=Host:shop.example"`'
-)
-_CORRECT_ADDRESS: Final = (
-    'call the port and the address on which the application listens: `raftsafe.io/verify: ":8080/checkout"` calls '
-    "the pod's own address, and a URL with 127.0.0.1 calls only that one"
-)
-_LEAVE_LOOPBACK: Final = (
-    "let the application listen on 0.0.0.0 or, if only a proxy in its pod calls it, use the long form, as in "
-    "`raftsafe.io/verify: http GET http://localhost:8080/checkout hold=yes`"
-)
-_CORRECT_PATH: Final = "correct the path in `raftsafe.io/verify`"
-_RAISE_TIMEOUT: Final = "if the application needs longer to answer, raise `timeout=` in `raftsafe.io/verify`"
-_ANY_ANSWER: Final = "unless that value has stopped working, correct `raftsafe.io/verify` or its endpoint"
+_CORRECT_IT: Final = "unless that value has stopped working, correct `raftsafe.io/verify` or its endpoint"
 _RISK: Final = "can undo a right value, because its check already fails with the present value"
 _ASK_TEAM: Final = "ask its team to correct `raftsafe.io/verify`"
-
-
-def likely_remedy(error: str) -> str:
-    """Return the remedy if this error of `verify` suggests a mistake in the check itself, and otherwise ""."""
-    answered = _STATUS.search(error)
-    status = int(answered[1]) if answered else 0
-    if 300 <= status < 400:
-        return _ADD_PROTO
-    if status in _REFUSED_HOST:
-        return _ADD_HOST
-    if status in _NO_SUCH_PATH:
-        return _CORRECT_PATH
-    if _ONLY_LOOPBACK.search(error):
-        return _LEAVE_LOOPBACK
-    if NotifyWords.REFUSED in error:
-        return _CORRECT_ADDRESS
-    if error.endswith(TIMED_OUT):
-        return _RAISE_TIMEOUT
-    return ""
 
 
 def _pods_with_failing_check(rollout: Rollout, consumers: Consumers) -> Iterator[tuple[str, Standing]]:
@@ -107,7 +62,7 @@ def failing_checks(rollout: Rollout, consumers: Consumers, namespace: str = "") 
             remark = Remark(f"{subject} {_RISK}", _ASK_TEAM)
         else:
             problem = f"{subject} {_RISK} ({full_name(pod)}: {canaries.one_line(pod.unwell)})"
-            remark = Remark(problem, likely_remedy(pod.unwell) or _ANY_ANSWER)
+            remark = Remark(problem, _CORRECT_IT)
         remarks.setdefault(subject, remark)
     return list(remarks.values())[:_MAX_WORKLOADS_SHOWN]
 

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from raftsafe.cli import options
 from raftsafe.cli.commands import rollout
-from raftsafe.cli.rollouts import status
+from raftsafe.cli.rollouts import status, watch, written
 from raftsafe.client.merge import Rollout
 from raftsafe.client.rollouts import evidence, gather_crashes, rollouts
 from raftsafe.model.api import routes
@@ -66,6 +66,13 @@ EVERYWHERE = Rollout(NAME, 2, [pod(f"web-{index}", 2) for index in range(3)], []
 PASSED = dataclasses.replace(EVERYWHERE, verdict=verdict("passed"))
 
 
+def simulate_clock(monkeypatch, slept, sleep=None):
+    """Let the commands that follow a rollout append their pauses to `slept`, or call `sleep`, instead of waiting."""
+    clock = SimpleNamespace(monotonic=lambda: sum(slept), sleep=sleep or slept.append)
+    for module in (rollout, watch, written):
+        monkeypatch.setattr(module, "time", clock)
+
+
 @pytest.fixture
 def wait(monkeypatch):
     """Return a function that runs the command over some polls, and returns its exit code and its lines."""
@@ -78,9 +85,8 @@ def wait(monkeypatch):
         monkeypatch.setattr(rollouts, "account", lambda client, polled: polled)
         monkeypatch.setattr(evidence, "ask_consumers", lambda client, name: Consumers(error="not listed"))
         monkeypatch.setattr(gather_crashes, "of_rollout", lambda client, polled: [])
-        clock = SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append, time=lambda: sum(slept))
-        monkeypatch.setattr(rollout, "time", clock)
-        monkeypatch.setattr(status, "time", clock)
+        simulate_clock(monkeypatch, slept)
+        monkeypatch.setattr(status, "time", SimpleNamespace(time=lambda: sum(slept)))
         done = CliRunner().invoke(rollout.status, [NAME, *(arguments or ["--wait"])], catch_exceptions=False)
         return done.exit_code, done.output.splitlines()
 

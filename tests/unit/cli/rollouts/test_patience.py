@@ -1,8 +1,5 @@
 """How long `safe rollout status --wait` waits for an undo to arrive. The clock is simulated."""
 
-import time
-from types import SimpleNamespace
-
 import pytest
 from click.testing import CliRunner
 
@@ -13,6 +10,7 @@ from raftsafe.model.api.answers import Canary, Standing
 from raftsafe.sidecar.wire import reasons
 
 from ....fakes.answers import made
+from .polls import simulate_clock
 
 pytestmark = pytest.mark.slow
 
@@ -28,8 +26,6 @@ def test_wait_gives_an_undo_a_moment_to_arrive(safe, monkeypatch, arrives_after,
         return Rollout(name, 3, [pod], [], canary=made(Canary, state="undone"))
 
     monkeypatch.setattr(rollouts, "ask", ask)
-    monkeypatch.setattr(
-        rollout, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append, time=time.time)
-    )
+    simulate_clock(monkeypatch, slept)
     done = CliRunner().invoke(rollout.status, ["shop/db", "--wait"], env=safe.env, catch_exceptions=False)
     assert (done.exit_code, sum(slept)) == (1, seconds) and shown in done.stdout, done.output

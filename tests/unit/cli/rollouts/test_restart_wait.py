@@ -1,8 +1,6 @@
 """`safe rollout status` covers the restart of pods with `notify: restart`. The clock is simulated."""
 
 import json
-import time
-from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -13,6 +11,7 @@ from raftsafe.control.controller.restarting.pauses import MAX_PAUSE_SECONDS
 from raftsafe.sidecar.wire.messages import Report
 
 from ..node_view import NAME, kubernetes
+from .polls import simulate_clock
 
 __all__ = ["kubernetes"]  # fixtures
 
@@ -48,7 +47,7 @@ def wait(safe, monkeypatch, steps, *options):
         for at in [at for at in steps if at <= sum(slept)]:
             steps.pop(at)()
 
-    monkeypatch.setattr(rollout, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=sleep, time=time.time))
+    simulate_clock(monkeypatch, slept, sleep)
     done = CliRunner().invoke(rollout.status, [NAME, "--wait", *options], env=safe.env, catch_exceptions=False)
     return done.exit_code, sum(slept)
 

@@ -16,7 +16,7 @@ from raftsafe.cli.doctor.finding import MAX_NAMED, Finding, account_of, few, mis
 from raftsafe.client import merge
 from raftsafe.client.advice.typos import secret_first
 from raftsafe.client.merge import full_name
-from raftsafe.client.rollouts import notify_checks, present_value
+from raftsafe.client.rollouts import notify_checks
 from raftsafe.client.rollouts.census import Census, is_lost, name_of
 from raftsafe.control.controller.pod_events import canary_waits
 from raftsafe.control.injector.pods import INIT, SIDECAR
@@ -371,7 +371,6 @@ def _check_health(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Finding]
     """Report the pods that are unhealthy with their files. Appliers are listed apart, because their remedy differs."""
     applications = []
     applier_pods = []
-    by_remedy_for_check: dict[str, list[str]] = {}
     for pod in sorted(present, key=full_name):
         if not pod.connected or not (why := merge.unhealthy_reason(pod)):
             continue
@@ -379,16 +378,11 @@ def _check_health(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Finding]
         if secret := appliers.applied_by(facts, pod):
             if not appliers.waits_for_room(facts, secret):
                 applier_pods.append((described, appliers.unhealthy_remedy(pod, secret)))
-        elif remedy := present_value.likely_remedy(why):
-            by_remedy_for_check.setdefault(remedy, []).append(described)
         else:
             applications.append(described)
-    for remedy, pods in by_remedy_for_check.items():
-        what = f"{len(pods)} unhealthy, perhaps because the check is broken: {few(pods)}"
-        yield Finding("sidecars", "FAIL", what, f"{remedy}; if a new value is wrong: `safe rollback NAMESPACE/NAME`")
     if applications:
         what = f"{len(applications)} unhealthy with the values that they have: {few(applications)}"
-        remedy = "if a new value is wrong: `safe rollback NAMESPACE/NAME`; `safe sidecars` shows what each pod holds"
+        remedy = "if a new value is wrong: `safe rollback NAMESPACE/NAME`; otherwise correct `raftsafe.io/verify`"
         yield Finding("sidecars", "FAIL", what, remedy)
     for described, remedy in applier_pods[:MAX_NAMED]:
         yield Finding("sidecars", "FAIL", f"an applier is unhealthy: {described}", remedy)
