@@ -68,13 +68,13 @@ def test_the_first_ten_minutes(dev: Callable[..., Dev], tmp_path: Path) -> None:
     running = dev(*options.split(), "--port", "0").ready()
     found = steps((ROOT / "docs" / "tutorial.md").read_text("utf-8"))
     suggested = [line.strip() for line in running.lines if line.startswith("  ") and "export" not in line]
-    assert suggested == [command for command, _ in found[:4]]
+    assert suggested == [command for command, _ in found[:3]]
     keys = [(running.folders / file).read_text() for file in ("mounts/web-1/payments", "new.key")]
 
     terminal = Terminal(running, tmp_path)
     results = [terminal.type(command, expected) for command, expected in found]
 
-    undo = results[1]
+    undo = results[0]
     assert undo.returncode == 1
     assert all(done.returncode == 0 for done in results if done is not undo and "explain" not in done.args[-1])
     log = (running.folders / "logs" / "web.log").read_text()
