@@ -233,7 +233,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         cannot_start=cannot_start(receipt) or UNSET,
         holds=receipt.holds,
         held=report.held,
-        held_version=report.held_for.get(newest.name, 0),
+        held_version=report.held_for.get(newest.name, 0) if report.held else 0,
         verified=report.verified.get(newest.name) == newest.version,
         is_checking=(receipt.verifies and not pinned and 0 < (report.told or 0) < receipt.index) or UNSET,
     )

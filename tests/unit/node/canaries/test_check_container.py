@@ -3,6 +3,7 @@
 import pytest
 
 from raftsafe.model.canaries import Cause, Evidence, Way
+from raftsafe.node.delivery.rollout import standing_of
 from raftsafe.node.kube import census
 
 from .apps import SHAPES
@@ -76,6 +77,16 @@ def test_a_later_crash_of_the_application_is_no_failed_check():
     cluster.put(LATE)
     assert cluster.finish() == "undone"
     assert (cluster.verdict().cause, cluster.verdict().was_held) == (Cause.CRASHED, False)
+
+
+def test_a_pod_is_not_shown_as_held_during_its_watch():
+    cluster = Cluster()
+    worker = cluster.add("jobs", **WORKER)
+    cluster.put(RIGHT)
+    cluster.until(lambda: any(pod.is_ready for pod in worker.reached(RIGHT)))
+    receipt = worker.reached(RIGHT)[0].stream.receipt(cluster.leader)
+    assert receipt.report.held_for
+    assert not standing_of(cluster.record, receipt, cluster.wall_ms, False, cluster.store.index).held_version
 
 
 def test_a_test_that_hangs_undoes_the_value():
