@@ -36,7 +36,7 @@ $ printf second | safe put demo/db --canary
 demo/db is at version 4 (6 bytes)
 $ safe rollout status demo/db --wait
 demo/db version 4: 5 of 5 pods have it
-passed: pods stayed healthy. Before you revoke the old value: safe history demo/db --pods
+passed: version 4 passed its check. Before you revoke the old value: safe history demo/db --pods
 $ safe history demo/db --pods
 all pods have version 4 since 2026-12-24T23:45:26Z; their applications passed their health check
 not visible here: an old value in an application's memory, or in a pod in mode init
@@ -90,7 +90,7 @@ def test_a_wrong_value_and_a_right_one_as_they_are_typed(cluster: Cluster, watch
         if "passed: " in shown:
             assert re.search(r"^first pod: .*^all pods: ", answers[0], re.MULTILINE | re.DOTALL)
     assert (len(watcher.having(b"wrong")), len(watcher.having(b"second"))) == (1, PODS)
-    put(cluster, b"good one")
+    put(cluster, b"good one", no_canary=True)
 
 
 def test_a_canary_is_undone_on_request(cluster: Cluster, watcher: Watcher) -> None:

@@ -34,7 +34,7 @@ class Shop:
 
     def __init__(self, cluster: Cluster, applications: Applications) -> None:
         self.cluster, self._applications = cluster, applications
-        self.safe("put", NAME, "--for", "demo/*", stdin=OLD)
+        self.safe("put", NAME, "--for", "demo/*", "--always-canary", "no", stdin=OLD)  # so a plain put resets it
         assert self.wait().code == 0
         self.watcher = Watcher(applications)
 
@@ -68,7 +68,7 @@ class Shop:
     def assert_paused(self, value: bytes = NEW) -> None:
         done, (pod,) = self.wait(), self.watcher.having(value)
         last_line = done.out.splitlines()[-1]
-        assert done.code == 3 and last_line.startswith("paused: "), done
+        assert done.code == 3 and last_line.startswith("waiting: the canary is paused"), done
         for text in (f"demo/{pod};", f"safe rollout resume {NAME}", f"safe rollout undo {NAME}"):
             assert text in last_line
         assert self.having(value) == [pod]
@@ -176,7 +176,7 @@ def test_first_version_has_nothing_to_check_and_one_without_a_pod_stays_paused(s
     done = shop.check("true", name="demo/unused")
     assert done.code == 3 and "no pod has" in done.err and "stays paused" in done.err, done
     done = shop.safe("rollout", "status", "demo/unused", "--wait")
-    assert done.code == 3 and done.out.splitlines()[-1].startswith("paused: no pod has"), done
+    assert done.code == 3 and done.out.splitlines()[-1].startswith("waiting: the canary is paused, and no pod"), done
 
 
 def test_missing_or_deleted_secret_does_not_pass(shop: Shop) -> None:

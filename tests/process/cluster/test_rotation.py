@@ -119,7 +119,7 @@ def test_pods_keep_their_value_until_the_restore_brings_it_back(cluster, tmp_pat
 def test_a_rotation_goes_through_its_canaries(cluster):
     cluster.run("put", "demo/tried", *KEY, "--overlap", "1s", "--canary")
     first = cluster.value("tried")
-    cluster.run("rotate", "demo/tried")
+    assert cluster.safe("rotate", "demo/tried").code == 3, "no pod can test the value"
     cluster.run("rollout", "undo", "demo/tried")
     assert (cluster.rotation("tried").failure, cluster.value("tried")) == ("its canary was undone", first)
     assert "the rotation of demo/tried: failed" in cluster.safe("doctor").out

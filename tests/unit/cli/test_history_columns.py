@@ -50,8 +50,8 @@ def test_changes(changes, text):
 @pytest.mark.parametrize(
     ("verdict", "text"),
     [
-        ({"outcome": "passed"}, "passed"),
-        ({"outcome": "passed", "gaps": [{"workload": "a/Job/b", "reason": "job"}]}, "passed in part"),
+        ({"outcome": "passed", "proofs": [{"workload": "a/Deployment/b", "evidence": "check"}]}, "passed"),
+        ({"outcome": "passed", "proofs": [{"workload": "a/Deployment/b", "evidence": "start"}]}, "untried (no check)"),
         ({"outcome": "undone", "cause": "check_failed", "detail": "any\nwords"}, "undone (check failed)"),
         ({"outcome": "undone", "cause": "unknown", "detail": "any words"}, "undone"),
         ({"outcome": "untried", "waiver": "promoted"}, "untried (promoted)"),

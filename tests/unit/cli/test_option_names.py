@@ -22,6 +22,7 @@ UNDOCUMENTED = {
     "safe audit exposure": {"--machine="},
     "safe backup verify": {"--key="},
     "safe backup restore": {"--key="},
+    "safe rotate": {"--canary"},
     "safe rollout undo": {"--why="},
     "safe chaos local": {"--part"},
 }

@@ -39,7 +39,7 @@ def passed(trying):
 
 def test_pass_claims_only_health_and_the_advice_asks_for_a_request(safe, passed):
     done = safe("rollout", "status", NAME, "--wait")
-    outcome = f"passed: pods stayed healthy. Before you revoke the old value: safe history {NAME} --pods"
+    outcome = f"passed: version 2 passed its probes. Before you revoke the old value: safe history {NAME} --pods"
     assert (done.code, done.text.splitlines()[-1]) == (0, outcome)
     evidence, exceptions, verdict = safe("history", NAME, "--pods").text.splitlines()[-3:]
     assert evidence.startswith("all pods have version 2 since ") and evidence.endswith("started with it")
@@ -75,7 +75,8 @@ def test_what_is_not_proved_makes_the_pass_partial_and_stands_above_the_advice(s
     done = safe("rollout", "status", NAME, "--wait")
     *above, outcome = done.text.splitlines()
     (line,) = (line for line in above if line.startswith("not proved: "))
-    assert (done.code, outcome.partition(":")[0]) == (0, "passed in part") and named in line
+    assert (done.code, outcome.partition(":")[0]) == (0, "passed") and named in line
+    assert "with the exceptions above" in outcome
     assert json.loads(safe("rollout", "status", NAME, "--json").text)["unproved"] == [line]
     *above, verdict = safe("history", NAME, "--pods").text.splitlines()
     assert line in above and "what is not proved" in verdict
@@ -87,7 +88,7 @@ def test_a_gap_of_the_verdict_makes_the_pass_partial_and_is_named_once(safe, try
     trying.leader.settle(leader.passed(GOOD, gaps=((leader.WEB, gap),)))
     *above, outcome = safe("rollout", "status", NAME, "--wait").text.splitlines()
     (line,) = (line for line in above if WEB in line)
-    assert outcome.startswith("passed in part: ")
+    assert outcome.startswith("passed: ") and "with the exceptions above" in outcome
     *above, verdict = safe("history", NAME, "--pods").text.splitlines()
     if gap is Gap.FILE_ONLY:
         assert "you can revoke" not in verdict

@@ -6,6 +6,7 @@ import click
 
 from raftsafe.cli import answers, following, options, parsing
 from raftsafe.cli.advice import cluster_notes, rotation_warnings
+from raftsafe.client.advice.write import has_added_canary
 from raftsafe.client.errors import ClientError, usage
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
@@ -85,10 +86,9 @@ def rotate(name: str, force: bool, now: bool, as_json: bool, timeout: float) -> 
         answer = client.send(routes.ROTATE, name, requests.Rotate(force=force, now=now))
         cluster_notes.warn_of_reverts(client, [name])
         secret = _read_after_rotation(client, name)
-        has_canary = secret is not None and secret.tries_rotations and not (now or force)
-        with following.then_follow(client, [answer], [name] if has_canary else []):
+        with following.then_follow(client, [answer]):
             _report(name, answer, secret, force=force, now=now, as_json=as_json)
-            if _is_rotating(secret) and not (now or has_canary or as_json):
+            if _is_rotating(secret) and not (now or as_json or has_added_canary(answer)):
                 output.note(f"follow the rotation: safe get {name}")
             if secret is not None and secret.applier:
                 rotation_warnings.warn_of_logins(client, name)

@@ -41,11 +41,11 @@ class Fate(NamedTuple):
     """A later version, unless the later ones have kept the value."""
 
 
-def trace(followed: int, history: Sequence[Version]) -> Fate:
-    """Return the fate of a version that had a canary, and is not the newest one."""
+def trace(followed: int, newest: int, history: Sequence[Version]) -> Fate:
+    """Return the fate of a version that had a canary, and is not the `newest` one."""
     own = next((each for each in history if each.version == followed), None)
-    if own is None:
-        return Fate(followed, had_canary=True, replaced_by=history[0].version)
+    if own is None or history[0].version < newest:  # it was pruned, or the node lags
+        return Fate(followed, had_canary=True, replaced_by=newest)
     for later in reversed([each for each in history if each.version > followed]):
         is_step = later.author and later.author.kind == "rotation"
         if later.version == own.continued_in or (is_step and later.verdict):

@@ -85,7 +85,7 @@ def read_fate(client: Client, progress: Rollout, followed: int) -> Fate:
     if verdict is not None or version == progress.version:
         return Fate(version, verdict, had_canary=bool(followed))
     history = client.get(routes.HISTORY, progress.name, queries.HistoryQuery(consistency="local")).data
-    return outcome.trace(version, history.versions)
+    return outcome.trace(version, progress.version, history.versions)
 
 
 def print_verdict(progress: Rollout, fate: Fate) -> None:

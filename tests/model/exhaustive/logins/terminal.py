@@ -96,6 +96,7 @@ def safe(loop: asyncio.AbstractEventLoop, member: Member, line: str, stdin: byte
         patch.setattr(options, "client", lambda timeout: DirectClient(loop, member))
         patch.setattr("raftsafe.client.together.threading", SimpleNamespace(Thread=InlineThread))
         patch.setattr("raftsafe.cli.advice.canary_notes.PLAN_SECONDS", 0)  # the leader plans only after the command
+        patch.setattr("raftsafe.cli.rollouts.written.follow", lambda client, versions: 0)  # so the user does not wait
         patch.setattr("sys.stdin", io.TextIOWrapper(io.BufferedReader(io.BytesIO(stdin))))
         code = run(line.split())
     assert code != USAGE and "this is a bug" not in text.getvalue(), f"safe {line}: {text.getvalue()}"

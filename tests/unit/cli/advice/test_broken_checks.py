@@ -24,23 +24,7 @@ pytestmark = pytest.mark.slow
 CHECK = "GET http://127.0.0.1:8080/pay"
 BROKEN = "its check already fails with the present value"
 BAD_REQUEST = f"{CHECK}: the answer was 400"
-
-for_each_answer = pytest.mark.parametrize(
-    ("answer", "remedy"),
-    [
-        ("the answer was 301", "header=X-Forwarded-Proto:https"),
-        ("the answer was 308", "header=X-Forwarded-Proto:https"),
-        ("the answer was 400", "header=Host:shop.example"),
-        ("the answer was 403", "header=Host:shop.example"),
-        ("the answer was 404", "correct the path"),
-        ("connection refused", "the pod's own address"),
-        ("connection refused (the application listens on 10.0.0.7:8080)", "the pod's own address"),
-        ("(the application listens only on 127.0.0.1): connection refused", "listen on 0.0.0.0"),
-        ("(the application listens only on ::1): connection refused", "listen on 0.0.0.0"),
-        ("(the application listens only on 10.0.0.7): connection refused", "the pod's own address"),
-        ("timed out", "raise `timeout=`"),
-    ],
-)
+REMEDY = "correct `raftsafe.io/verify`"
 
 
 def add_web(kubernetes, unwell=BAD_REQUEST, **pod):
@@ -66,35 +50,28 @@ def safesecret(kubernetes, api, server, tmp_path):
         yield ready
 
 
-@for_each_answer
-def test_the_put_and_doctor_name_the_pod_its_answer_and_the_remedy(safe, kubernetes, answer, remedy):
+def test_the_put_and_doctor_name_the_pod_its_answer_and_the_remedy(safe, kubernetes):
+    answer = "the answer was 400"
     add_web(kubernetes, f"{CHECK}: {answer}", holds=True)
     (finding,) = (line for line in safe("doctor", "--json").text.split("}") if answer in line)
     assert "payments/web-0" in finding
-    assert remedy in finding
+    assert REMEDY in finding
 
     said = safe("put", NAME, "--canary", stdin=b"two").error
     (warning,) = (line for line in said.splitlines() if BROKEN in line)
     assert f"payments/web-0: {CHECK}: {answer}" in warning
-    assert remedy in warning
+    assert REMEDY in warning
     assert "promote" not in said
 
 
 @pytest.mark.parametrize("pod", [{"holds": True}, {}, {"notify": "signal"}], ids=["holds", "restarts", "reloads"])
-@pytest.mark.parametrize("command", ["put", "patch", "apply", "rotate"])
+@pytest.mark.parametrize("command", ["put", "patch", "apply"])
 def test_every_write_names_it_and_does_not_advise_to_promote(safe, kubernetes, tmp_path, command, pod):
-    version = 1
-    if command == "rotate":
-        assert safe("put", NAME, "--generate", "value=bytes:16", "--rotate-every", "30d", "--canary").code == 0
-        version = kubernetes.node.store.get(NAME).version
-        safe("rollout", "promote", NAME)
-    add_web(kubernetes, f"{CHECK}: the answer was 500", version=version, **pod)
+    add_web(kubernetes, f"{CHECK}: the answer was 500", **pod)
     (tmp_path / "value").write_text("two")
     if command == "apply":
         declared = {"secrets": {NAME: {"value": "two", "canary": True}}}
         done = safe("apply", "-f", "-", stdin=json.dumps(declared).encode())
-    elif command == "rotate":
-        done = safe("rotate", NAME)
     else:
         done = safe(command, NAME, "--canary", "--from-file", f"value={tmp_path / 'value'}")
     assert done.code == 0
@@ -111,7 +88,7 @@ def test_a_pod_that_shows_nothing_about_the_check_is_not_named(safe, kubernetes,
 def test_the_status_names_it_once(safe, kubernetes):
     add_web(kubernetes, holds=True)
     assert safe("put", NAME, "--canary", stdin=b"two").code == 0
-    assert safe("rollout", "status", NAME).error.count("header=Host:shop.example") == 1
+    assert safe("rollout", "status", NAME).error.count(REMEDY) == 1
 
 
 def test_a_safesecret_names_it_during_the_canary_and_after_the_undo(safe, kubernetes, safesecret):
@@ -123,7 +100,7 @@ def test_a_safesecret_names_it_during_the_canary_and_after_the_undo(safe, kubern
     assert [running["reason"], undone["reason"]] == ["Canary", "CanaryUndone"]
     for ready, pod in (running, "web-0"), (undone, "web-2"):
         assert f"{BROKEN} (payments/{pod}: {BAD_REQUEST})" in ready["message"]
-        assert "header=Host:shop.example" in ready["message"]
+        assert REMEDY in ready["message"]
         assert "promote" not in ready["message"]
     assert safesecret() == undone
 

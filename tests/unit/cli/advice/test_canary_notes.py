@@ -62,7 +62,7 @@ def test_put_promises_nothing_if_no_plan_comes(safe, kubernetes):
     kubernetes.add(notify="restart", verify=True, holds=True)
     kubernetes.leader.wait_for_test()
     began = time.monotonic()
-    assert put(safe) == ["the store has not chosen the pods that try it first yet", FOLLOW]
+    assert put(safe) == [FOLLOW]
     assert time.monotonic() - began >= PLAN_SECONDS
 
 
@@ -131,7 +131,6 @@ def test_every_write_with_a_canary_warns(safe, kubernetes):
         (("patch", NAME, "--canary"), b"2"),
         (("apply", "-f", "-"), FILE),
         (("put", NAME, "--canary", "--generate", "key=bytes:32", "--rotate-every", "30d"), b""),
-        (("rotate", NAME), b""),
     ]
     for words, stdin in writes:
         done = safe(*words, stdin=stdin)

@@ -14,6 +14,7 @@ from ....fakes.answers import made
 from ....fakes.installation import placed
 from ..doctor.healthy import facts, installed, levels, said
 from ..in_cluster import api, moved, safe
+from ..leader import Leader
 
 __all__ = ["api", "safe"]  # fixtures
 
@@ -91,10 +92,11 @@ def test_a_write_says_that_it_turns_off_the_canary_of_rotations(safe, command, t
     assert ("through a canary" in safe("get", "shop/db").text) != turns_it_off
 
 
-def test_a_patch_turns_on_the_canary_of_rotations(safe):
+def test_a_patch_turns_on_the_canary_of_rotations(safe, server):
     assert safe("put", "shop/db", stdin=b"one").code == 0
     done = safe("patch", "shop/db", "--generate", "--rotate-every", "30d", "--canary")
     assert done.code == 0, done.error
     assert json.loads(safe("get", "shop/db", "--json").text)["version"] == 1
-    assert safe("rotate", "shop/db").code == 0
+    Leader(server.node, "shop/db").will_plan(is_blocked=True)
+    assert safe("rotate", "shop/db").code == 3
     assert json.loads(safe("get", "shop/db", "--json").text)["canary"]["state"] == "running"

@@ -52,13 +52,13 @@ def warnings(safe, api, server):
 @pytest.mark.parametrize(
     ("shape", "cause", "remedy"),
     [
-        ({"pod": gate("cloud.google.com/load-balancer-neg-ready")}, "GKE's container-native", "BackendConfig"),
-        ({"annotations": {"cloud.google.com/neg-status": "{}"}}, "GKE's container-native", "BackendConfig"),
-        ({"pod": gate("application-networking.k8s.aws/pod-readiness-gate")}, "VPC Lattice", "TargetGroupPolicy"),
+        ({"pod": gate("cloud.google.com/load-balancer-neg-ready")}, "GKE's container-native", "container NAME"),
+        ({"annotations": {"cloud.google.com/neg-status": "{}"}}, "GKE's container-native", "container NAME"),
+        ({"pod": gate("application-networking.k8s.aws/pod-readiness-gate")}, "VPC Lattice", "container NAME"),
         ({"service": {"publishNotReadyAddresses": True}}, "the Service web", "remove its `publishNotReadyAddresses`"),
         ({"service": LOCAL}, "the Service web", "`maxSurge: 1`"),
-        ({"service": {"selector": {"app": "other"}, "publishNotReadyAddresses": True}}, "queue", "web server"),
-        ({"service": {"selector": None}}, "queue", "web server"),
+        ({"service": {"selector": {"app": "other"}, "publishNotReadyAddresses": True}}, "queue", "container NAME"),
+        ({"service": {"selector": None}}, "queue", "container NAME"),
         ({"pod": {"hostNetwork": True}}, "its node's port", "use a Service"),
         ({"pod": {"containers": [{"name": "web", "ports": [{"hostPort": 80}]}]}}, "its node's port", "use a Service"),
     ],
@@ -82,3 +82,9 @@ def test_what_ignores_the_hold_is_named_with_a_remedy(warnings, shape, cause, re
 )
 def test_what_respects_the_hold_gets_no_warning(warnings, shape):
     assert warnings(**shape) == []
+
+
+@pytest.mark.parametrize("by_sidecar", [True, False])
+def test_a_pod_that_an_init_container_holds_takes_no_work(warnings, server, by_sidecar):
+    server.node.sidecars.add("web-0", {NAME: 1}, namespace="shop", verifies=True, holds=by_sidecar)
+    assert bool(warnings(service={"selector": None})) == by_sidecar

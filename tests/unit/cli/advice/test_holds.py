@@ -78,7 +78,9 @@ def test_a_safesecret_waits_for_the_canary_of_a_rotation_step(safe, kubernetes, 
         reconciler.reconcile(NAME)
         assert safe("rollout", "promote", NAME).code == 0
         reconciler.reconcile(NAME)
-        assert safe("rotate", NAME).code == 0
+        kubernetes.leader.will_plan(is_blocked=True)
+        assert safe("rotate", NAME).code == 3
+        kubernetes.leader.will_plan()
         kubernetes.leader.advance(reloading(step=Step.WATCHED, pod="payments/cache-0"))
         step = node.store.get(NAME).version
 

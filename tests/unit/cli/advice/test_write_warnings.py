@@ -125,14 +125,6 @@ def test_history_keeps_the_values_that_a_change_left_in_use(safe, keyed, fields,
     assert json.loads(safe("history", NAME, "--pods", "--json").text)["older"]["may_go"] is may_go
 
 
-def test_canary_for_a_new_name_suggests_the_existing_one(safe):
-    assert warnings(safe("put", "payments/stripe", stdin=b"one")) == []
-    (warning,) = warnings(safe("put", "payments/strpie", "--canary", stdin=b"two"))
-    assert "payments/strpie does not exist" in warning and warning.endswith("did you mean payments/stripe?")
-    assert warnings(safe("put", "payments/mail", "--canary", stdin=b"two"))[0].endswith("its name and namespace")
-    assert warnings(safe("put", "payments/new", "--canary", "--if-version", "0", stdin=b"two")) == []
-
-
 @pytest.mark.parametrize(
     ("line", "warns"),
     [

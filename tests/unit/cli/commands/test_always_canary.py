@@ -1,24 +1,22 @@
-"""--always-canary and --no-canary, and the warning that leads to them."""
+"""--always-canary and --no-canary, and what `safe get` says about them."""
 
 import json
 
 import pytest
 import yaml
+from msgspec import UNSET
+from msgspec.structs import replace
 
-from ..leader import reloading
+from raftsafe.cli.commands.read import describe
+from raftsafe.model.api.answers import Secret
+from raftsafe.model.levels import Level
+
+from ....fakes.answers import made
 from ..node_view import NAME, kubernetes
 
 __all__ = ["kubernetes"]  # fixtures
 
 pytestmark = pytest.mark.slow
-
-REMEDY = f"safe patch {NAME} --always-canary"
-WRITES = {
-    "put": (("put", NAME), b"new"),
-    "patch": (("patch", NAME), b"new"),
-    "apply": (("apply", "-f", "-"), b"secrets: {payments/db: {value: new}}"),
-}
-each_write = pytest.mark.parametrize(("words", "stdin"), WRITES.values(), ids=WRITES)
 
 
 def is_marked(safe):
@@ -77,15 +75,30 @@ def test_put_cannot_turn_it_off(safe, kubernetes):
     assert is_marked(safe)
 
 
-@each_write
-def test_write_says_that_it_got_a_canary(safe, kubernetes, words, stdin):
-    kubernetes.add(notify="http", verify=True, holds=True)
-    kubernetes.leader.will_plan(reloading())
-    safe("patch", NAME, "--always-canary")
-    said = safe(*words, stdin=stdin).error
-    assert "is tried in a canary" in said
-    assert "one running pod of StatefulSet payments/web tries it" in said
-    assert REMEDY not in said
+@pytest.mark.parametrize(
+    ("setting", "verified", "said"),
+    [
+        (UNSET, False, "go to all pods untried, because no workload"),
+        (UNSET, True, "are tried in a canary, because a workload"),
+        (True, False, "are tried in a canary, because of always-canary: yes"),
+        (False, True, "go to all pods untried, because of always-canary: no"),
+    ],
+)
+def test_get_says_whether_writes_are_tried_and_why(setting, verified, said):
+    shown = describe(replace(made(Secret, verified=verified), always_canary=setting))
+    (row,) = (line for line in shown.splitlines() if line.startswith("new values:"))
+    assert said in row
+
+
+def test_no_is_stored(safe, kubernetes):
+    assert safe("patch", NAME, "--always-canary", "no").error == ""
+    assert kubernetes.node.store.get(NAME).attributes.always_canary is False
+
+
+def test_no_says_that_an_earlier_level_does_not_keep_it(safe, server):
+    server.node.store._state.level = Level.ALWAYS_CANARY
+    assert safe("put", NAME, stdin=b"one").code == 0
+    assert "repeat it" in safe("patch", NAME, "--always-canary", "no").error
 
 
 @pytest.mark.parametrize("command", ["put", "patch"])
@@ -96,18 +109,3 @@ def test_status_names_no_canary_as_the_cause(safe, kubernetes, command):
     assert "untested, because it was written with --no-canary" in safe("rollout", "status", NAME).text
     safe("rollback", NAME)
     assert "untested" not in safe("rollout", "status", NAME).text
-
-
-@each_write
-def test_write_that_bypasses_a_hold_names_the_command(safe, kubernetes, words, stdin):
-    kubernetes.add(verify=True, holds=True)
-    said = safe(*words, stdin=stdin).error
-    assert "the pods of payments/api get its value unchecked" in said
-    assert REMEDY in said
-    assert REMEDY not in safe(*words, stdin=stdin).error, "a repeat changes nothing"
-
-
-@pytest.mark.parametrize(("holds", "options"), [(False, []), (True, ["--canary"]), (True, ["--no-canary"])])
-def test_no_warning_without_a_hold_or_after_a_choice(safe, kubernetes, holds, options):
-    kubernetes.add(verify=True, holds=holds)
-    assert REMEDY not in safe("put", NAME, *options, stdin=b"new").error

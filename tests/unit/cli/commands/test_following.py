@@ -105,6 +105,12 @@ def test_what_a_wrong_value_prints(safe, canary):
     ]
 
 
+def test_a_check_that_fails_already_is_named_before_the_verdict(safe, canary, kubernetes):
+    kubernetes.add(notify="restart", verify=True, holds=True, unwell=ANSWER)
+    canary.steps += [lambda: canary.leader.settle(PASSED)]
+    assert "its check already fails" in safe("put", NAME, stdin=b"new").error.splitlines()[1]
+
+
 @each_write
 def test_standard_output_has_only_the_result_of_the_write(safe, canary, words, stdin):
     canary.steps += [lambda: canary.leader.undo(FAILED)]

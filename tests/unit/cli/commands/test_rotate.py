@@ -13,6 +13,7 @@ from raftsafe.control.controller.safesecrets import reconcile
 from raftsafe.model.api.answers import Holdup, Rotation, Secret, Sidecar
 
 from ....fakes.answers import made
+from ..leader import Leader
 
 NAME = "payments/db"
 
@@ -35,7 +36,6 @@ def test_generate_alone_leaves_no_pattern_in_the_store(do, server):
     assert server.node.store.get(NAME).rotation is None and len(server.node.value(NAME)["key"]) == 32
     assert "rotat" not in do(f"get {NAME}") and "safe patch" in do(f"rotate {NAME}", 1)
     assert f"hint: `safe put {NAME}`" in do(f"rotate {NAME}", 1)
-    assert f"`safe put {NAME} --canary`" in do(f"rotate {NAME} --canary", 2)
 
 
 def test_an_apply_without_generate_says_that_it_ends_the_rotation(do, tmp_path):
@@ -44,9 +44,10 @@ def test_an_apply_without_generate_says_that_it_ends_the_rotation(do, tmp_path):
     assert f"no longer generates or rotates {NAME}" in do(f"apply -f {tmp_path}/f.yaml")
 
 
-def test_get_shows_a_rotation_that_is_in_its_canary(do):
+def test_get_shows_a_rotation_that_is_in_its_canary(do, server):
     do(f"put {NAME} --generate key=bytes:32 --rotate-every 7d --canary")
-    do(f"rotate {NAME}")
+    Leader(server.node, NAME).will_plan(is_blocked=True)
+    do(f"rotate {NAME}", 3)
     assert "testing the new value in a canary" in do(f"get {NAME}")
 
 

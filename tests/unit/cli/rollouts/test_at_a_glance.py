@@ -79,7 +79,7 @@ def test_a_pass_names_one_held_pod_and_ends_with_the_next_command(wait):
         f"first pod: shop/{POD} has passed",
         "all pods: they get it now, and a failure before their rollout has ended still undoes it",
         "shop/db version 2: 3 of 3 pods have it",
-        "passed: pods stayed healthy. Before you revoke the old value: safe history shop/db --pods",
+        "passed: version 2 passed its probes. Before you revoke the old value: safe history shop/db --pods",
     ]
     assert max(map(len, as_in_readme(lines))) <= 100
 
@@ -99,15 +99,12 @@ def test_a_plain_restart_gets_one_line(wait):
     ]
 
 
-@pytest.mark.parametrize(
-    ("version", "second_is_well", "is_named"), [(2, False, True), (2, True, False), (2, None, False), (1, False, False)]
-)
-def test_rollback_is_named_last_if_all_checks_fail(wait, version, second_is_well, is_named):
+@pytest.mark.parametrize("version", [1, 2])
+def test_rollback_is_named_last_if_a_check_fails_and_there_is_a_way_back(wait, version):
     failing = pod("web-0", version, verifies=True, well=False, unwell=REJECTED)
-    pods = [failing, replace(failing, pod="web-1", well=second_is_well), pod("worker-0", version)]
-    code, lines = wait([Rollout(NAME, version, pods, [])])
-    assert code == 0
-    assert lines[-1].endswith("safe rollback shop/db") == is_named
+    code, lines = wait([Rollout(NAME, version, [failing, pod("worker-0", version)], [])])
+    assert code == 1
+    assert lines[-1].endswith("safe rollback shop/db") == (version > 1)
 
 
 @pytest.mark.parametrize("is_terminal", [True, False])

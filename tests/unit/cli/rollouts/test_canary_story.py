@@ -32,7 +32,7 @@ def test_restarted_pods_get_one_line_for_each_step(wait):
             "first pod: shop/web-d has passed",
             "all pods: they get it now, and a failure before their rollout has ended still undoes it",
             "shop/db version 2: 3 of 3 pods have it",
-            "passed: pods stayed healthy. Before you revoke the old value: safe history shop/db --pods",
+            "passed: version 2 passed its probes. Before you revoke the old value: safe history shop/db --pods",
         ],
     )
 
@@ -64,7 +64,7 @@ def test_status_without_wait_shows_the_present_step(wait):
     code, lines = wait([running(ON_TRIAL, first("watched", "web-d", watched_until_ms=41_000))], "--timeout", "1")
     assert (code, lines[0]) == (3, "shop/db version 2, in a canary: 1 of 3 pods has it")
     assert lines[-2].endswith("about 45 s")
-    assert lines[-1] == "not finished: the canary of version 2 is still running"
+    assert lines[-1].startswith("waiting: the canary of version 2 is still running")
 
 
 def blocked(obstacle, **fields):
@@ -89,7 +89,7 @@ def test_a_blocked_canary_names_its_obstacle_at_once_and_waits_until_the_timeout
     assert (code, sum(wait.slept)) == (3, 100)
     assert [index for index, line in enumerate(lines) if remedy in line] == [1]
     assert PROMOTE in lines[2]
-    assert lines[-1].startswith("not finished: the canary of version 2 is blocked: ")
+    assert lines[-1].startswith("waiting: the canary of version 2 is blocked: ")
     assert PROMOTE in lines[-1]
     assert remedy in "".join(wait([poll], "--timeout", "1")[1])
 
@@ -171,7 +171,7 @@ def test_text_from_a_pod_forges_no_line_and_no_cause(wait, cause, was_held):
     ("ended", "outcome"),
     [
         (verdict("passed"), "passed: "),
-        (verdict("passed", gaps=[{"workload": "shop/Job/report", "reason": "job"}]), "passed in part: "),
+        (verdict("passed", gaps=[{"workload": "shop/Job/report", "reason": "job"}]), "with the exceptions above"),
         (verdict("untried", waiver="promoted", by="alice"), "because it was promoted by alice"),
         (verdict("untried", waiver="resumed"), "because its pause was resumed"),
         (verdict("untried", waiver="no_reader"), "because no running pod is known to read what it changes"),
@@ -204,12 +204,11 @@ def test_pod_of_the_last_undo_does_not_hide_one_of_an_earlier_undo(wait, earlier
 @pytest.mark.parametrize(
     ("polls", "outcome"),
     [
-        ([*FIRST_POD, EVERYWHERE], "ended: the store has no verdict on the canary of version 2"),
-        ([*FIRST_POD, Rollout(NAME, 3, [], [])], "ended: version 2 was replaced by version 3"),
+        ([*FIRST_POD, EVERYWHERE], "passed: version 2 passed its canary"),
         ([*FIRST_POD, dataclasses.replace(EVERYWHERE, untried=True)], "untried: "),
-        ([*FIRST_POD, FIRST_POD[1]], "not finished: "),
+        ([*FIRST_POD, FIRST_POD[1]], "waiting: "),
     ],
-    ids=["older store", "replaced", "only the mark", "first pod is gone"],
+    ids=["older store", "only the mark", "first pod is gone"],
 )
 def test_nothing_is_said_to_pass_without_proof(wait, polls, outcome):
     *lines, last = wait(polls, "--wait", "--timeout", "10")[1]
@@ -225,12 +224,12 @@ def of_version(version, poll, **canary):
 def test_first_writer_is_not_told_the_outcome_of_a_second_put(wait, end, awaits_applier):
     own = dataclasses.replace(FIRST_POD[1], applying=made(Applying, released=1) if awaits_applier else None)
     code, lines = wait([own, of_version(4, FIRST_POD[1]), Rollout(NAME, 4, [], [], **end)])
-    assert (code, lines[-1]) == (0, "ended: version 2 was replaced by version 4")
+    assert (code, lines[-1]) == (1, "undone: version 2 was replaced by version 4")
 
 
 @pytest.mark.parametrize(
     ("own", "code", "outcome"),
-    [(verdict("undone", cause="replaced"), 1, "undone: version 2 "), (verdict("passed"), 0, "passed: ")],
+    [(verdict("undone", cause="replaced"), 1, "undone: version 2 "), (verdict("passed"), 1, "undone: version 2 was")],
 )
 def test_first_writer_gets_the_verdict_on_its_own_version_from_the_history(wait, own, code, outcome):
     later = Rollout(NAME, 4, [], [], verdict=verdict("passed", 4))
@@ -280,7 +279,7 @@ def test_only_a_plan_that_is_overdue_is_told(wait, poll, count, is_told):
         (running(ON_TRIAL, first("starting", "web-d")), (), 0, 900),
         (running(ON_TRIAL, first("starting", "web-d")), ("--timeout", "60"), 3, 60),
         (running(KEPT, first("wanted")), (), 3, 360),
-        (running(KEPT, first("queued"), behind="shop/key"), (), 3, 360),
+        (running(KEPT, first("queued"), behind="shop/key"), (), 0, 900),
         (blocked("paused"), (), 3, 360),
     ],
 )

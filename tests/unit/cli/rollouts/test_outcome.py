@@ -80,5 +80,5 @@ def version(number, field="key", kind="user", outcome="", **fields):
     ],
 )
 def test_only_a_write_over_its_fields_replaces_a_value(versions, decisive, replaced_by):
-    fate = trace(2, versions[::-1])
+    fate = trace(2, versions[-1].version, versions[::-1])
     assert (fate.version, fate.replaced_by) == (decisive, replaced_by)

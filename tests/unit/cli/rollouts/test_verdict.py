@@ -50,7 +50,7 @@ def test_slow_probes_make_a_pass_partial_and_qualify_the_advice_to_revoke(safe, 
     caveat = "not proved: StatefulSet payments/web has probes that can act later"
     *_, above, last = safe("rollout", "status", NAME).text.splitlines()
     assert above.startswith(caveat)
-    assert last.startswith("passed in part: ")
+    assert last.startswith("passed: ") and "with the exceptions above" in last
     assert caveat in safe("history", NAME, "--pods").text
     assert json.loads(safe("history", NAME, "--pods", "--json").text)["older"]["unchecked"] == ["payments/web-0"]
 
