@@ -273,6 +273,7 @@ def test_live_reader_without_pods_is_named():
         ("pre-install,pre-upgrade", WEB, True),
         ("pre-install", WEB, False),
         ("pre-upgrade", annotated(WEB, "notify: restart"), False),
+        ("pre-upgrade", annotated(WEB, "verify: ':8080/pay'"), False),
         ("pre-upgrade", WEB.replace("Deployment", "Job"), False),
     ],
 )
