@@ -49,8 +49,6 @@ def manifest(
         spec["canary"] = True
     if pause:
         spec["pause"] = True
-    if change.removes_always_canary:
-        spec["alwaysCanary"] = False
     spec |= attributes.to_spec(change)
     if policy:
         spec["deletionPolicy"] = policy

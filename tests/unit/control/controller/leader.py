@@ -46,10 +46,16 @@ class Leader:
         version = self._server.node.store.get("shop/db").version
         self._commit(commands.Undo, "shop/db", if_version=version, why=f"{pod}: {detail}", verdict=verdict)
 
+    def note_verified(self):
+        self._propose(commands.NoteVerified, names=("shop/db",), verified=True)
+
     def _index(self, name):
         return self._server.node.store.get(name).index
 
     def _commit(self, kind, name, **fields):
+        self._propose(kind, name=name, **fields)
+
+    def _propose(self, kind, **fields):
         node = self._server.node
-        command = kind(rid=os.urandom(16), t=int(time.time() * 1000), actor="node safe-0", name=name, **fields)
+        command = kind(rid=os.urandom(16), t=int(time.time() * 1000), actor="node safe-0", **fields)
         self._server.call(node.raft.propose(encode(command, node.store.level), 1.0))

@@ -15,7 +15,7 @@ from raftsafe.model.api.answers import Secret
 _FIELD: Final = "hasAlwaysCanary"
 
 
-def has_canary(spec: Mapping[str, Any], stored: Secret | None) -> bool:
+def has_canary(spec: Mapping[str, Any], stored: Secret | None, now_ms: int) -> bool:
     """Return whether the spec's values are written with a canary.
 
     The store refuses to add one for safe-control, whose status must follow the outcome.
@@ -24,6 +24,8 @@ def has_canary(spec: Mapping[str, Any], stored: Secret | None) -> bool:
         return True
     if stored is None:  # a first version is never tried
         return False
+    if stored.has_expired(now_ms) and not (stored.canary and stored.canary.state == "running"):
+        return False  # the present value serves no pod, so there is nothing to protect
     return bool(spec.get("alwaysCanary", stored.always_canary or stored.verified))
 
 

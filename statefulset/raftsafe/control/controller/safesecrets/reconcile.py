@@ -141,7 +141,9 @@ def decide_finalizer(resource: Resource) -> AddFinalizer | RemoveFinalizer | Non
     return None
 
 
-def decide(resource: Resource, stored: Secret | None, marks: Marks = None, matches_spec: bool = True) -> Action | None:
+def decide(
+    resource: Resource, stored: Secret | None, marks: Marks = None, matches_spec: bool = True, now_ms: int = 0
+) -> Action | None:
     """Return the next action, or None if there is nothing to do. Raises InvalidSpec.
 
     `matches_spec` is whether the stored values can be the spec's. Only a deletion during the first write depends on it.
@@ -162,7 +164,8 @@ def decide(resource: Resource, stored: Secret | None, marks: Marks = None, match
         return None
     if version := _unrecorded_failed_version(resource, stored, marks):
         return RecordFailedCanary(version)
-    body = declared_over(resource, stored)
+    has_canary = always_canary.has_canary(resource["spec"], stored, now_ms)
+    body = structs.replace(declared_over(resource, stored), canary=has_canary)
     return None if _is_in_sync(resource, stored, body) else Apply(_without_redundant_clears(body, stored))
 
 
@@ -266,11 +269,9 @@ def has_settings(stored: Secret, body: Declared) -> bool:
 
 def declared_over(resource: Resource, stored: Secret | None) -> Declared:
     """Return the request that makes `stored` what the spec declares. Raises InvalidSpec."""
-    spec = resource["spec"]
     # Keep the store's spelling of an equal duration, so that 720h does not count as a change of 30d.
     body = durations.spelled_like(declared_secret(resource), stored or NONE)
-    setting = always_canary.setting(spec, stored)
-    return structs.replace(body, always_canary=setting, canary=always_canary.has_canary(spec, stored))
+    return structs.replace(body, always_canary=always_canary.setting(resource["spec"], stored))
 
 
 def declared_secret(resource: Resource) -> Declared:
@@ -308,13 +309,12 @@ def sealed_hash(resource: Resource) -> str:
 
 
 # -- status ----------------------------------------------------------------------------------------------------------
-def pending_status(resource: Resource, stored: Secret | None) -> dict[str, Any] | None:
+def pending_status(resource: Resource, body: Declared, stored: Secret | None) -> dict[str, Any] | None:
     """Return the status that records a put as pending, to be written before a put that may start a canary.
 
     Return None if no canary can start, or if the put is already recorded as pending.
     """
-    has_canary = always_canary.has_canary(resource["spec"], stored)
-    if not has_canary or stored is None or version_before_pending_put(resource) is not None:
+    if not body.canary or stored is None or version_before_pending_put(resource) is not None:
         return None
     status = dict(resource.get("status") or {})
     # If the values are unchanged, as when only grants are edited, the version on trial is this spec's too. Record the
@@ -349,7 +349,9 @@ def applied_status(resource: Resource, version: int, now: str, stored: Secret | 
     same_trial = tried_by_earlier_spec or tried_by_earlier_resource
     # A rotation created this version.
     rotated = "generate" in resource["spec"] and version_before_pending_put(resource) == version
-    if (rotated or not always_canary.has_canary(resource["spec"], stored)) and not same_trial:
+    # The pending put says what was asked for. Whether the secret requires a canary may have changed since.
+    has_canary = resource["spec"].get("canary") or version_before_pending_put(resource) is not None
+    if (rotated or not has_canary) and not same_trial:
         return stored_status(resource, version, now) | recorded
     status = with_ready_condition(resource, None, TRYING, f"version {version} is in a canary", now)
     return status | recorded | {TRIED_GENERATION: resource["metadata"]["generation"], "delivered": ""}

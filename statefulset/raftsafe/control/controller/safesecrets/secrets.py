@@ -44,6 +44,7 @@ from raftsafe.control.controller.safesecrets.reconcile import (
 from raftsafe.control.controller.store import Store
 from raftsafe.control.controller.trouble import Trouble
 from raftsafe.install.installation import NAMESPACE
+from raftsafe.kube import pod_status
 from raftsafe.kube.api import Api, utc_now
 from raftsafe.kube.errors import ForbiddenError
 from raftsafe.kube.objects import write_event
@@ -124,7 +125,8 @@ class SecretReconciler:
                     self._write_status(resource, continued)
                     continue
                 marks = {version.version: version.mark for version in history} or None
-                action = reconcile.decide(resource, stored, marks, self._may_have_written(resource))
+                now_ms = pod_status.ms(self._now())
+                action = reconcile.decide(resource, stored, marks, self._may_have_written(resource), now_ms)
                 if action is None:
                     return self._report(resource, stored, history, marks)
                 if isinstance(action, Apply) and trial.still_waits(resource, stored):
@@ -149,7 +151,7 @@ class SecretReconciler:
         """Record a first write or a canary in advance, so that its outcome can be found after a crash. Return whether
         the resource still exists.
         """
-        status = reconcile.pending_status(resource, stored) or resource.get("status") or {}
+        status = reconcile.pending_status(resource, body, stored) or resource.get("status") or {}
         status = status | ownership.first_write_notes(resource, stored)
         was_refused = reconcile.current_condition(resource).get("status") == "False"
         if was_refused and status != resource.get("status"):

@@ -7,7 +7,7 @@ the history decide then. reconcile.py explains the other terms.
 from collections.abc import Iterable
 from typing import Any
 
-from raftsafe.client.canaries import describe_canary, describe_decision, describe_skipped, describe_way_out
+from raftsafe.client.canaries import describe_canary, describe_decision, describe_skipped, describe_way_out, is_proved
 from raftsafe.control.controller.safesecrets.reconcile import (
     BLOCKED,
     FAILED_MARKS,
@@ -58,6 +58,8 @@ def trial_status(
         return dict(resource["status"])
     if verdict is not None and verdict.outcome != "undone":  # that holds even if the secret has changed since
         gaps = describe_skipped(verdict.gaps, namespace)
+        if verdict.outcome == "passed" and not is_proved(verdict):
+            gaps.insert(0, "no check or probe has tested it")
         return stored_status(resource, version, now, verdict.outcome == "untried", gaps)
     if stored is not None and own_canary is None and verdict is None:
         # The version has no canary any more. Its mark is "" if it passed, and None if the history is not available.

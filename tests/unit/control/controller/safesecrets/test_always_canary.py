@@ -1,4 +1,6 @@
-"""A SafeSecret follows the canary that its secret requires, even if a later spec forgets to ask for it."""
+"""A SafeSecret follows the canary that its secret requires, because of `verify` or an earlier spec."""
+
+import time
 
 import pytest
 
@@ -19,7 +21,7 @@ UNDO = "/v1/secrets/shop/db/undo"
 
 
 @pytest.fixture
-def deploy(api, server, store, monkeypatch):
+def apply_spec(api, server, store, monkeypatch):
     """Replace the whole spec if a value is given, reconcile, and return the reason of the Ready condition."""
 
     async def authenticate(_token):
@@ -36,8 +38,65 @@ def deploy(api, server, store, monkeypatch):
         reconciler.reconcile("shop/db")
         return api.cluster.read(*KEY)["status"]["conditions"][0]["reason"]
 
-    assert deploy(b"one", alwaysCanary=True) == "Stored"
     return deploy
+
+
+@pytest.fixture
+def deploy(apply_spec):
+    """The secret has `alwaysCanary`."""
+    assert apply_spec(b"one", alwaysCanary=True) == "Stored"
+    return apply_spec
+
+
+@pytest.fixture
+def verified(apply_spec, leader):
+    """The secret has no setting, and a workload verifies it."""
+    assert apply_spec(b"one") == "Stored"
+    leader.note_verified()
+    assert apply_spec() == "Stored"
+    return apply_spec
+
+
+def test_value_of_a_verified_secret_is_ready_only_after_its_canary(verified, leader, store):
+    assert verified(b"wrong") == "Canary"
+    store.change("POST", UNDO)
+    assert verified() == "CanaryUndone"
+    assert verified(b"two") == "Canary"
+    leader.settle()
+    assert verified() == "Stored"
+
+
+def test_false_is_the_way_out_until_the_spec_omits_it(verified, server):
+    assert verified(b"two", alwaysCanary=False) == "Stored"
+    assert server.node.store.get("shop/db").attributes.always_canary is False
+    assert verified(b"two") == "Stored"
+    assert server.node.store.get("shop/db").attributes.always_canary is None
+    assert verified(b"three", alwaysCanary=False) == "Stored"
+    assert verified(b"four") == "Canary"
+
+
+def test_false_that_an_older_store_has_not_kept_is_written_once_it_matters(apply_spec, leader, server, store):
+    apply_spec(b"one", alwaysCanary=False)
+    store.change("PATCH", "/v1/secrets/shop/db", {"always_canary": None})
+    index = server.node.store.get("shop/db").index
+    assert apply_spec() == "Stored"
+    assert server.node.store.get("shop/db").index == index
+    leader.note_verified()
+    assert apply_spec() == "Stored"
+    assert server.node.store.get("shop/db").attributes.always_canary is False
+
+
+def test_secret_that_becomes_verified_during_the_write_gets_its_canary(apply_spec, leader, store, monkeypatch):
+    apply_spec(b"one")
+    # This is called between reading the secret and writing it.
+    monkeypatch.setattr(store, "check_patterns", lambda _body: leader.note_verified())
+    assert apply_spec(b"two") == "Canary"
+
+
+def test_value_that_has_expired_is_replaced_without_a_canary(verified, store):
+    store.change("PATCH", "/v1/secrets/shop/db", {"expires_ms": int(time.time() * 1000) + 500})
+    time.sleep(1.6)  # safe-control's clock has whole seconds
+    assert verified(b"two") == "Stored"
 
 
 def test_spec_that_forgets_it_is_tried_once(deploy, server, store):
@@ -70,8 +129,8 @@ def test_removing_canary_is_no_warning_while_the_secret_requires_one(deploy, api
 
 
 def test_older_controller_is_refused(deploy, server, monkeypatch):
-    monkeypatch.setattr(always_canary, "has_canary", lambda spec, _stored: bool(spec.get("canary")))
-    assert deploy(b"wrong") == "Invalid"
+    monkeypatch.setattr(always_canary, "has_canary", lambda spec, *_: bool(spec.get("canary")))
+    assert deploy(b"wrong") == "Conflict"
     assert server.node.store.get("shop/db").version == 1
 
 

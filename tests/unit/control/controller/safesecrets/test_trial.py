@@ -17,11 +17,11 @@ from raftsafe.model.canaries import Cause, Evidence, Gap, Step, Waiver, Way
 from raftsafe.node.kube.reviews import User
 from raftsafe.node.store import commands
 from raftsafe.node.store.command_bytes import encode
-from raftsafe.node.store.verdict import Passed, Untried
+from raftsafe.node.store.verdict import Passed, Proof, Untried
 from raftsafe.node.writes.generated.steps import next_step
 
 from .....fakes.certificates import issue
-from ..leader import PROOFS, entry, started
+from ..leader import PROOFS, WEB, entry, started
 
 pytestmark = pytest.mark.slow
 
@@ -73,6 +73,11 @@ def test_status_names_the_workloads_of_its_namespace_that_do_not_try_the_value(l
     assert passed.startswith("True Stored") and look() == passed
     for warning in (running.partition("; warning: ")[2], passed.partition("; warning: ")[2]):
         assert "shop/api" in warning and "another namespace" in warning and "bank" not in warning
+
+
+def test_status_says_if_the_first_pod_has_only_kept_running(look: Any, leader: Any) -> None:
+    leader.settle(Passed((Proof(WEB, "shop/web-1", Evidence.START),)))
+    assert look() == "True Stored: version 2 is in the store; warning: no check or probe has tested it"
 
 
 def test_value_that_falls_with_another_secret_names_it_and_is_stalled(look: Any, leader: Any, api: Any) -> None:
