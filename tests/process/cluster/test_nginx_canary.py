@@ -126,7 +126,7 @@ def cluster(pods: dict[str, Pod], backend_port: int) -> Iterator[DevCluster]:
             servers.enter_context(pod.running(mount, backend_port))
         assert poll(lambda: all(pod.request() == OK for pod in pods.values()))
         assert poll(lambda: "you can revoke" in store.safe("history", "demo/password", "--pods").out)
-        time.sleep(FIRST_REPORT_DELAY_SECONDS)  # until then there is no plan that a put could print
+        time.sleep(FIRST_REPORT_DELAY_SECONDS)  # until then the store makes no plan
         yield store
 
 
@@ -156,21 +156,24 @@ def normalized(lines: list[str]) -> list[str]:
 
 
 def type_command(cluster: DevCluster, line: str) -> list[str]:
-    """Run a line of the transcript, and return its output. The only input file has the wrong password."""
+    """Run the failing command of the transcript, and return its output. The only input file has the wrong password."""
     command, _, input_file = line.partition(" < ")
     result = cluster.safe(*shlex.split(command, comments=True)[1:], stdin=TYPO if input_file else b"")
     print(f"$ {line}\n{result.out}{result.err}", end="")
+    assert result.code == 1
     return (result.out + result.err).splitlines()
 
 
 def test_wrong_password_reaches_one_nginx_and_is_undone(cluster: DevCluster, pods: dict[str, Pod]) -> None:
-    (put, put_output), (status, status_output) = steps(PAGE.read_text("utf-8"), MARKER)
+    ((put, shown),) = steps(PAGE.read_text("utf-8"), MARKER)
 
     with continuous_requests(pods) as statuses:
-        assert type_command(cluster, put) == put_output
-        assert poll(lambda: normalized(type_command(cluster, status)) == normalized(status_output))
+        printed = type_command(cluster, put)
         assert poll(lambda: all(pod.request() == OK for pod in pods.values()))
 
+    expected = normalized([line for line in shown if line != "..."])
+    # The lines about the canary's progress depend on when the command polls.
+    assert [line for line in normalized(printed) if line in expected] == expected
     (first,) = (name for name, seen in statuses.items() if seen != {OK})
     assert UNAUTHORIZED in statuses[first]
-    assert f"undone: demo/{first}: " in type_command(cluster, status)[0]
+    assert any(f"undone: demo/{first}: " in line for line in printed)

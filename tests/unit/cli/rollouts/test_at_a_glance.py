@@ -50,7 +50,8 @@ def as_in_readme(lines):
 def test_the_readme_shows_a_whole_undo(wait, failed_pod):
     code, lines = wait([*HOLD, holding([*OLD_PODS, held(REJECTED)], "checking"), undone(**failed_pod)])
     readme = (ROOT / "README.md").read_text("utf-8")
-    (shown,) = re.findall(r"^\$ safe rollout status .* --wait\n([^`]*)```", readme, re.MULTILINE)
+    # After its first line, a put prints what this command does.
+    (shown,) = re.findall(r"^\$ printf wrong \| safe put .*\n.*\n([^`]*)```", readme, re.MULTILINE)
     assert code == 1
     assert as_in_readme(lines) == shown.splitlines()
     assert max(map(len, shown.splitlines())) <= 100
