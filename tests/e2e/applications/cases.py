@@ -180,6 +180,10 @@ class GoodValue(Case):
         secret = self.wait_for_verdict()
         require(secret.get("verdict", {}).get("outcome") == "passed", f"it did not pass: {secret}")
         self.wait_until_serving(NEW_TOKEN)
+        if self.way not in RESTARTED_WAYS:  # without `verify`, nothing shows that a reload has worked
+            status = self.shared.safe("rollout", "status", self.secret, "--wait", code=3)
+            require("untried: " in status, status)
+            return "delivered, and reported as untried"
         status = self.shared.safe("rollout", "status", self.secret, "--wait")
         require("safe rollback" not in status, status)
         return "passed"
