@@ -1,6 +1,7 @@
 """The guides' other pipelines: a pause for a script in docs/canary.md, and Kustomize overlays in docs/git.md."""
 
 import re
+from collections import Counter
 from pathlib import Path
 
 import yaml
@@ -36,7 +37,7 @@ def check(release: Release, version: int) -> Step:
 
 
 def test_pause_for_a_script(shop: Shop):
-    """Only the script uses the key, because no pod has `verify`. So the first pod fails requests with a wrong key."""
+    """Only the script uses the key, because no pod has `verify`. So one pod of each workload gets a wrong key."""
     release = shop.release()
     release.values["podAnnotations"] = RESTARTED
     release.install()
@@ -45,7 +46,7 @@ def test_pause_for_a_script(shop: Shop):
     with release.measured("a wrong key"):
         assert check(release, put_paused(release, wrong)).code == UNDONE
         release.wait_until_all_have(release.key)
-    assert release.reach(wrong) == {"web": 1}
+    assert Counter(web=1) <= release.reach(wrong) <= Counter(web=1, worker=1)
 
     wrong = release.wrong_key()
     with release.measured("a wrong key, and a deployment that removes the first pod"):
@@ -55,8 +56,7 @@ def test_pause_for_a_script(shop: Shop):
         shop.ci.must(release.upgrade(options=""))
         assert check(release, version).code == UNDONE
         release.wait_until_all_have(release.key)
-    assert set(release.reach(wrong)) == {"web"}
-    assert release.reach(wrong)["web"] <= 2
+    assert release.reach(wrong) <= Counter(web=2, worker=2)
 
     right = release.right_key()
     with release.measured("a right key that replaces another job's"):
