@@ -12,6 +12,7 @@ doctor/         diagnoses a store and its workloads; exposure/ tells from audit 
 group.py        lists the commands; run.py turns a result or an error into an exit code
 parsing.py      keeps arguments out of errors; habits.py accepts the style of kubectl
 options.py      defines shared options, and creates the client; arguments.py has the shared parameter types
+following.py    ends a write with the verdict of its canary
 printing.py     prints tables and errors; effects.py reports what a write did; history_columns.py words a history
 batches.py      sends the secrets of an apply; sealing.py encrypts values for Git
 backup_file.py  reads and writes backups; recovery.py handles their keys

@@ -270,14 +270,15 @@ class Rollout:
         if self.tried or self.awaits_applier:
             return []
         checking = [pod for pod in self.counted if _checks_version(pod, self.version)]
-        # Of these pods, only the applier is outside a canary.
-        owners = [pod for pod in checking if pod.outside_canary or self.name.startswith(f"{pod.namespace}/")]
-        return owners or checking
+        appliers = [pod for pod in checking if pod.outside_canary]
+        applications = [pod for pod in checking if not pod.outside_canary]
+        own = [pod for pod in applications if self.name.startswith(f"{pod.namespace}/")]
+        return appliers + (own or applications)
 
     @property
     def unchecked(self) -> list[Standing]:
-        """The pods whose check has no result for the newest version yet."""
-        return [pod for pod in self._vouching if pod.well is None or pod.is_checking]
+        """The applications whose check has no result for the newest version yet."""
+        return [pod for pod in self._vouching if not pod.outside_canary and (pod.well is None or pod.is_checking)]
 
     @property
     def failing(self) -> list[Standing]:

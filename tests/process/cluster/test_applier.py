@@ -116,10 +116,10 @@ def test_drift_is_repaired_or_else_reported(database):
         assert poll(lambda: cluster.held("db") and not cluster.waiting())
         current, database.passwords = {cluster.held("db")["password"]}, {b"from a snapshot"}
         assert poll(lambda: database.passwords == current)
-        assert "applier of" not in cluster.safe("rollout", "status", NAME).err and failing_appliers(cluster) == 0
+        assert cluster.safe("rollout", "status", NAME).code == 0 and failing_appliers(cluster) == 0
 
         database.is_down = True
-        assert poll(lambda: "may refuse the current login" in cluster.safe("rollout", "status", NAME).err)
+        assert poll(lambda: "may refuse the current login" in cluster.safe("rollout", "status", NAME).out)
         doctor = cluster.safe("doctor")
         assert doctor.code == 1 and "an applier is unhealthy: demo/applier" in doctor.out
         assert failing_appliers(cluster) == 1

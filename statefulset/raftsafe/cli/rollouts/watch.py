@@ -139,7 +139,8 @@ def _is_behind(progress: Rollout) -> bool:
 
 def _has_ended(progress: Rollout) -> bool:
     is_at_pause = progress.pause is not None and progress.pause.complete
-    is_checked = progress.complete and not progress.unchecked
+    is_applier_retrying = any(pod.outside_canary for pod in progress.failing)
+    is_checked = progress.complete and not (progress.unchecked or is_applier_retrying)
     return is_checked or progress.expired or progress.undone or is_at_pause or progress.is_refused
 
 

@@ -168,7 +168,7 @@ def _record_applications(
         if receipts is not None and not pod.pinned:
             _record_notification_state(result, name, receipt)
         if (consumer is not None and consumer.ready is False) or (pod.pinned and pod.well is False):
-            result.unknown.append(f"whether {name} works with version {result.newest}: it is not healthy")
+            result.unknown.append(f"whether {name} can use version {result.newest}: it is not healthy")
         if not _record_proof(result, pod, receipt, consumer) and (receipt or pod.notify_kind):
             unproven.append(name)
     if unproven and result.newest > 1:

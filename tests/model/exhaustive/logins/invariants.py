@@ -96,7 +96,8 @@ def _check_rollout_status(world: World) -> None:
     worker = world.pods.get(WORKER)
     is_locked_out = worker is not None and worker.loaded not in {None, *logins_in(worker.files)}
     if is_complete and not record.canary and not is_waiting(world) and not is_locked_out:
-        world.require(code == 0, "safe rollout status fails, but all pods have the version")
+        is_accepted = code == 0 or "the applier fails its check" in text
+        world.require(is_accepted, "safe rollout status fails, but all pods have the version")
     if "no pod gets it any more" in text:
         world.require(not world.outside.job.files, "safe rollout status says expired, but pods get the secret")
 

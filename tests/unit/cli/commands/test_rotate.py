@@ -165,7 +165,8 @@ def test_seal_declares_the_fields_and_the_controller_reads_them(do):
 def test_a_version_that_a_rotation_made_is_not_the_safesecrets_canary():
     spec, now = {"generate": {"key": "bytes:32"}, "canary": True}, "2027-01-01T00:00:00Z"
     resource = {"metadata": {"namespace": "a", "name": "b", "generation": 1}, "spec": spec}
-    resource["status"] = reconcile.pending_status(resource, made(Secret, version=4))
+    body = reconcile.declared_secret(resource)
+    resource["status"] = reconcile.pending_status(resource, body, made(Secret, version=4))
     assert [reconcile.ready_condition(reconcile.applied_status(resource, each, now))["reason"] for each in (4, 5)] == [
         "Stored",
         "Canary",

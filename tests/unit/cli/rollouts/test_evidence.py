@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
         ({"year": 2999}, "started with it\nnot visible here"),
         ({"notify": "restart"}, "started with it\nnot visible here"),
         ({"notify": "restart", "want": frozenset({"payments/other"})}, "do not name it as a secret that they read"),
-        ({"notify": "restart", "ready": False}, "not known: whether payments/web-0 works with version 2"),
+        ({"notify": "restart", "ready": False}, "not known: whether payments/web-0 can use version 2"),
         (
             {"notify": "signal"},
             "were notified\nnot proved: StatefulSet payments/web (nothing checks it",

@@ -52,6 +52,11 @@ def test_a_result_for_the_previous_files_is_waited_out(wait, before, after, code
     assert (lines[-1].startswith("untried: ") and f"safe rollback {NAME}" in lines[-1]) == bool(code)
 
 
+def test_an_applier_gets_time_to_recover(wait):
+    appliers = [replace(each, outside_canary=True) for each in (FAILING, FAILING, HEALTHY)]
+    assert wait(map(having, appliers))[0] == 0
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("told", "code"), [(4, 3), (5, 0)])
 def test_a_node_says_that_a_check_is_older_than_the_files(safe, kubernetes, told, code):
