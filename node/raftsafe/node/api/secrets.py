@@ -115,9 +115,8 @@ async def _commit_put(api: AdminApi, call: Call[requests.Put, Nothing], command:
     try:
         return await api.commit(command)
     except Rejected as error:
-        if error.code != "conflict":
-            raise
-        if (tried := await _with_missed_canary(api, command)) is None:
+        tried = await _with_missed_canary(api, command) if error.code == "conflict" else None
+        if tried is None:
             raise
     return always_canary.with_warning(await api.commit(tried))
 

@@ -71,6 +71,7 @@ class VerifiedKeeper:
         self._has_announced = False
         self._doubted: set[str] = set()
         """The secrets for which Kubernetes had no verifying workload at the last review."""
+        self._trouble = ""
 
     # -- every node ----------------------------------------------------------------------------------------------------
 
@@ -158,14 +159,21 @@ class VerifiedKeeper:
 
     async def _without_workload(self, records: list[Record]) -> set[str]:
         """Return the secrets that no workload verifies. Without an answer about its namespace, a secret stays."""
+        applied: dict[str, list[str]] = {}
+        for record in self._store.with_applier() if records else ():
+            applied.setdefault(str(record.attributes.applier), []).append(record.name)
         unverified: set[str] = set()
+        trouble = ""
         for namespace, own in itertools.groupby(records, lambda record: namespace_of(record.name)):
             try:
-                unverified |= await self._workloads.unverified(namespace, list(own))
+                unverified |= await self._workloads.unverified(namespace, list(own), applied)
             except ApiUnavailable as error:
-                log.debug("the API server does not list the workloads of %s: %s", namespace, error.reason)
+                trouble = error.reason
             except Exception as error:  # one team's objects must not stop the node
                 log.error("the workloads of %s cannot be read: %s", namespace, describe_unexpected(error))
+        if trouble and trouble != self._trouble:
+            log.warning("secrets stay verified, because the API server does not list their workloads: %s", trouble)
+        self._trouble = trouble
         return unverified
 
     async def _settle(self, record: Record) -> None:

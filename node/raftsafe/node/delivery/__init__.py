@@ -6,6 +6,7 @@ offers.py     offers one secret to one stream; subscriber_sync.py brings a whole
 policy.py     decides access; explain.py puts its decision into words, and trail.py audits deliveries
 first_set.py  keeps a new pod from starting with an outdated secret; canary_gate.py lets it wait for a canary
 trials.py     decides which of a pod's versions are on trial, for `hold=yes`
+verifiers.py  knows which secrets the sidecars with a check use
 reused.py     finds the values that differ from the store's under the same version, after restored volumes
 ranking.py    orders foreign secrets for a pod's volume; volume_planner.py plans which of them it gets
 receipts.py   defines what pods report; rollout.py computes each pod's standing from that

@@ -137,8 +137,10 @@ class Hub(SubscriberRegistry):
         return self._grants.granted_names(namespace, serviceaccount)
 
     def _own_names(self, namespace: str, serviceaccount: str) -> set[str]:
-        self.update_index()
-        return self._grants.own_names(namespace, serviceaccount)
+        """Return a workload's granted secrets in its own namespace, and the others there that are not indexed yet."""
+        changed = (*self._unindexed, *self._changed, *self._round)
+        own = {name for name in changed if name.startswith(f"{namespace}/")}
+        return own | self._grants.own_names(namespace, serviceaccount)
 
     def claimed_versions(self, subscription: Subscription) -> Iterator[tuple[str, int]]:
         """Yield the versions that a client claims to have, but only of secrets that it is granted. It may have made up

@@ -1,6 +1,7 @@
 """Knows which secrets the connected sidecars with a `verify` check use. Pure.
 
-Only a secret of the pod's own namespace counts, so that no team can turn on another team's canaries.
+Only a secret of the pod's own namespace counts, so that no team can turn on another team's canaries. An
+applier's check says that it has applied a version, so its pod counts for no secret, not even for its own login.
 """
 
 from collections import Counter
@@ -24,14 +25,12 @@ class Verifier(NamedTuple):
         name = record.name
         if not name.startswith(f"{self.namespace}/") or name in self.excluded:
             return False
-        if policy.is_applier(record, self.namespace, self.serviceaccount):
-            return False
         is_used = policy.uses_secret(name, self.want, self.named)
         return is_used and policy.is_granted(record.grants, self.namespace, self.serviceaccount)
 
 
 class Verifiers:
-    """Counts the verifiers of one node. `own_names` returns a workload's granted secrets in its own namespace."""
+    """Counts the verifiers of one node. `own_names` includes a workload's granted secrets in its own namespace."""
 
     def __init__(self, get: Callable[[str], Record | None], own_names: Callable[[str, str], Collection[str]]) -> None:
         self._get = get
@@ -59,9 +58,12 @@ class Verifiers:
     def secrets_of(self, verifier: Verifier) -> list[Record]:
         """Return the secrets that a sidecar verifies, whether or not it is connected."""
         names = verifier.want or verifier.named or self._own_names(verifier.namespace, verifier.serviceaccount)
-        return [record for record in filter(None, map(self._get, names)) if verifier.verifies(record)]
+        records = list(filter(None, map(self._get, names)))
+        if any(policy.is_applier(record, verifier.namespace, verifier.serviceaccount) for record in records):
+            return []
+        return [record for record in records if verifier.verifies(record)]
 
     def has_any(self, record: Record) -> bool:
-        """Return whether a connected sidecar verifies the secret."""
+        """Return whether a connected sidecar verifies the secret, or would if it were no applier."""
         verifiers = self._by_namespace.get(record.name.partition("/")[0], ())
         return any(verifier.verifies(record) for verifier in verifiers)

@@ -102,6 +102,7 @@ async def test_get_is_metadata_only(api):
         "not_before_ms": 5,
         "expires_ms": LATER,
         "fields": [{"name": "value", "size": 12}],
+        "verified": False,
         "grants": ["*/x"],
         "deleted": False,
         "index": record.index,
