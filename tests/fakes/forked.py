@@ -116,7 +116,7 @@ def _serve(control: socket.socket) -> list[str]:
     return list(args)
 
 
-def _main() -> None:
+def main() -> None:
     from raftsafe.cli import __main__, group, run  # noqa: F401 - run: for what it imports
 
     for name, target in group.COMMANDS.items():
@@ -131,4 +131,4 @@ def _main() -> None:
 
 
 if __name__ == "__main__":
-    _main()
+    main()

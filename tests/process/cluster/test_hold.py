@@ -30,7 +30,7 @@ class HeldPod:
 
     def __init__(self, cluster: DevCluster, application: Application, write: str) -> None:
         self._cluster = cluster
-        self.safe("put", NAME, "--for", "shop/*", stdin=b"old")
+        self.safe("put", NAME, "--for", "shop/*", "--always-canary", "no", stdin=b"old")  # so a plain put resets it
         self.mount = cluster.add_workload("web-0", namespace="shop").mount
         assert poll(lambda: self.has(b"old"))
         words, stdin = WRITES[write]

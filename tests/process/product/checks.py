@@ -37,11 +37,22 @@ def store(world, state, changed):
         expected = (own := secret.canary) and (own.undone, own.before, own.wave, own.pause)
         what = f"the canary of {name} is (undone, before, wave, pause)"
         require(actual == expected, "state", f"{what} {actual}, not {expected}")
-        is_required = found.get("always_canary", False)
+        is_required = found.get("always_canary")
         require(is_required == secret.always_canary, "state", f"always_canary of {name} is {is_required}")
         if name in changed:
             _history(world, name, secret)
     return max((one["index"] for one in listed.values()), default=0)
+
+
+def verified(world, state):
+    """Return the verified secrets, once they include each that a checked pod gets. The fact outlasts a revoke."""
+
+    def shown():
+        found = {name for name, one in world.listed().items() if one["verified"]}
+        require(all(name.startswith("demo/") for name in found), "state", f"another team's pod verifies one of {found}")
+        return all(name in found for name, one in state.items() if model.is_verified(name, one)) and [found]
+
+    return until(shown, "the secrets of the checked pods to be verified")[0]
 
 
 def _history(world, name, secret):
@@ -175,7 +186,7 @@ def _unexplained(lines, old, new):
             return "which version came back"
     if (
         new.always_canary
-        and not model.requires_canary(old)
+        and not (old and old.always_canary)
         and "rollback" not in events
         and not said.get("always_canary")
     ):

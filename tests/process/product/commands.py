@@ -49,6 +49,8 @@ class Commands:
         since, self.index = self.index, checks.store(self.world, self.state, changed)
         for name in changed:
             checks.audit(self.world, name, old.get(name), changes[name], since)
+        verified = checks.verified(self.world, self.state)
+        self.state |= {name: dataclasses.replace(one, verified=name in verified) for name, one in self.state.items()}
         self._check_quotas()
         self.world.forget_audit()
 
@@ -158,7 +160,7 @@ class Commands:
         words = ["put", name, "--from-json", "-", *self.window_options(window)]
         words += ["--keep-window"] * (KEEP in window) + ["--canary"] * canary + ["--pause"] * pause
         words += [word for grant in sorted(grants or ()) for word in ("--for", grant)]
-        if model.requires_canary(there) and not canary:
+        if model.requires_canary(there, checks.now()) and not canary:
             words += ["--no-canary"] * no_canary
             canary = not no_canary
             self.seen["put with --no-canary" if no_canary else "put that gets a canary"] += 1
@@ -190,7 +192,7 @@ class Commands:
         words = ["patch", name, "--from-json", "-", *self.window_options(window), *["--remove", remove] * bool(remove)]
         every = changes | ({remove: None} if remove else {})
         words += ["--canary"] * canary + ["--pause"] * pause
-        canary = canary or model.requires_canary(self.state.get(name))
+        canary = canary or model.requires_canary(self.state.get(name), checks.now())
         options = canary, checks.now(), pause
         said = self.change(name, words, lambda one: model.patch(one, every, window, *options), changes)
         self.seen["patch with a canary"] += bool(said and canary)
@@ -308,7 +310,7 @@ class Commands:
             pause = bool(options["canary"] and options["pause"])
             file[each] |= {"pause": True} if pause else {}
             file[each] |= {} if grants is None else {"for": sorted(grants)}
-            canary = options["canary"] or model.requires_canary(state.get(each))
+            canary = options["canary"] or model.requires_canary(state.get(each), checks.now())
             try:
                 secret, words[each] = model.apply(
                     state.get(each), fields, grants, window, canary, pause, **self.new(each)

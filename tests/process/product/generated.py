@@ -16,7 +16,7 @@ class Generating(Operations):
     def generated(self, name, node, key):
         """It begins with any secret, and purges it at the end, so that no other step meets a rotation."""
         self.quota(name, default=False, secrets="unlimited", size="unlimited")
-        if model.requires_canary(self.state.get(name)):  # the model has no canaries of rotations
+        if model.requires_canary(self.state.get(name), now=0):  # the model has no canaries of rotations
             self.purge(name)
         new, there = f"{name}:{'?' * 16}", self.state.get(name)
         grants = frozenset({"demo/*"}) | (there.grants if there else frozenset())
@@ -25,6 +25,7 @@ class Generating(Operations):
         options = {"grants": grants, **self.new(name)}
         if not self.change(name, words, lambda one: model.put(one, _fields(new, new, new), **options), named=True):
             return
+        self.always_canary(name, is_required=False)
         current = self._row(name)[1]
         staged = self.change(name, ["rotate", name], lambda one: _stepped(one, current, current, new), named=True)
         if staged and self.backup():

@@ -3,6 +3,7 @@
 A state is a dict of immutable secrets. Each command is a function from a secret to the next one, or raises Refused.
 """
 
+import dataclasses
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
@@ -59,7 +60,8 @@ class Secret:
     born: int = 0
     released: tuple | None = None
     """The fields that pods keep while the current version waits for an applier. Empty if they have none."""
-    always_canary: bool = False
+    always_canary: bool | None = None
+    verified: bool = dataclasses.field(default=False, compare=False)
 
     @property
     def current(self):
@@ -184,8 +186,19 @@ def changes_between(older, newer):
     }
 
 
-def requires_canary(secret):
-    return secret is not None and secret.always_canary
+def requires_canary(secret, now):
+    if secret is None:
+        return False
+    end = (secret.trial.window if secret.trial else secret.window)[1]
+    return _first_set(secret.always_canary, secret.verified) and (end is None or now < end)
+
+
+def is_verified(name, secret):
+    return name.startswith("demo/") and reaches(secret.grants, f"demo/{limits.CHECKED[0]}")
+
+
+def _first_set(one, other):
+    return other if one is None else one
 
 
 def put(
@@ -343,7 +356,7 @@ def rollback(secret, to, with_grants):
     if old.saved is None:
         raise Refused("conflict")
     grants, window, always_canary = old.saved
-    secret = replace(secret, always_canary=secret.always_canary or always_canary)
+    secret = replace(secret, always_canary=_first_set(secret.always_canary, always_canary))
     return _next_version(secret, old.fields, spared=spared, grants=grants, window=window, undecided=False)
 
 
@@ -387,7 +400,7 @@ def restore(saved, there, *, replacing, named, newcomer, **new):
         return after, "restored" if there is None or there.deleted else "replaced"
     if not newcomer or there.deleted:
         return there, "kept"
-    after = replace(there, always_canary=there.always_canary or saved.always_canary)
+    after = replace(there, always_canary=_first_set(there.always_canary, saved.always_canary))
     if there.undecided:
         after = grant(after, saved.grants)
         if not there.trial and there.window == ALWAYS and there.current.fields == saved.settled()[0]:

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from raftsafe.node.__main__ import main
-from raftsafe.node.canaries import driver, follow, look
+from raftsafe.node.canaries import driver, follow, look, verified
 from raftsafe.node.delivery.volume_budget import VolumeBudget
 from raftsafe.node.rotations import driver as rotations
 from raftsafe.node.store import records, store
@@ -55,6 +55,7 @@ advance_canary, driver.CanaryDriver._advance = driver.CanaryDriver._advance, loo
 commit, driver.CanaryDriver._commit = driver.CanaryDriver._commit, commit_when_allowed
 advance, rotations.RotationDriver._advance = rotations.RotationDriver._advance, advance_when_allowed
 rotations.PASS_INTERVAL_SECONDS = rotations.RETRY_REFUSED_SECONDS = 0.05
+verified.REVIEW_SECONDS = 86400.0  # the model cannot know when the fact would end
 look.WATCH_SECONDS = follow.RELOAD_SECONDS = 0.0
 driver.FIRST_REPORT_DELAY_SECONDS = driver.SLEEP_PER_WORK_SECOND = 0.0
 follow.GRACE_SECONDS = driver.NODE_AWAY_SECONDS = 0.5

@@ -87,7 +87,7 @@ class Operations(Canaries):
 
     def _compare_restored(self, name, secret, found):
         require(found["deleted"] == (secret.settled() is None), "withheld", f"{name} is restored as {found}")
-        require(found.get("always_canary", False) == secret.always_canary, "backup", f"{name} is restored as {found}")
+        require(found.get("always_canary") == secret.always_canary, "backup", f"{name} is restored as {found}")
         if found["deleted"]:
             return
         actual = self.spare.fields(name, found["version"]), checks.window_of(found)

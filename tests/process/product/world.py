@@ -1,5 +1,6 @@
 """The product under test: real nodes, sidecars and `safe`, and what can be seen of them from outside."""
 
+import atexit
 import base64
 import contextlib
 import functools
@@ -14,7 +15,7 @@ from raftsafe.model.api import routes
 
 from ... import waiting
 from ...checkout import IMPORT_FROM_ROOT
-from ...fakes.forked import forking
+from ...fakes.forked import Forking
 from ...fakes.held import Application
 from ...lab.kms.store import KmsCluster
 from . import limits
@@ -39,6 +40,13 @@ def require(condition, rule, message):
 
 
 until = functools.partial(waiting.until, seconds=PATIENCE, pause=0.02, error=functools.partial(Violation, "progress"))
+
+
+@functools.cache
+def forking():
+    made = Forking((sys.executable, "-m", "tests.process.product.safe_main"))
+    atexit.register(made.stop)
+    return made
 
 
 class World(DevCluster):
