@@ -130,7 +130,9 @@ class Oracles:
     def _check_hold(self, name, write):
         if self._lacks_web or write.is_ended_by_user:
             return
-        if any(pod.verified.get(name) == write.version for pod in self.web.created):
+        # A worker that tests the key too can vouch for it while the old pods of `web` fail.
+        testers = (pod for app in self.site.apps if app.template.check == "key" for pod in app.created)
+        if any(pod.verified.get(name) == write.version for pod in testers):
             return
         for pod in self.site.pods:
             is_held = pod.app.namespace == "shop" and pod.template.holds
