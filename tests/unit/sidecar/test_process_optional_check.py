@@ -3,13 +3,26 @@
 import pytest
 
 from raftsafe.sidecar.settings import route
+from raftsafe.sidecar.wire import messages as m
 
 from ...fakes.held import application, is_ready
-from .test_process_hold import node, report
 
-__all__ = ["application", "node"]  # fixtures
+__all__ = ["application"]  # a fixture
 
 pytestmark = pytest.mark.slow
+
+
+def report(node):
+    receipts = [receipt for peer in node.peers for receipt in peer.receipts()]
+    return receipts[-1].report if receipts else m.Report()
+
+
+@pytest.fixture
+async def node(rig):
+    made = await rig.node("safe-0")
+    made.put("shop/key", 2, {"value": b"new"})
+    made.trials = {"shop/key": 2}
+    return made
 
 
 @pytest.fixture
