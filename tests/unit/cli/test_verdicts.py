@@ -145,3 +145,16 @@ def test_no_line_says_that_a_restart_ends_the_use_of_a_version(safe, kubernetes)
     for command in (("rollout", "status", NAME), ("history", NAME, "--pods"), ("sidecars",)):
         said = safe(*command).text
         assert "started with" in said and "until it restarts" not in said
+
+
+@pytest.mark.parametrize("was_tried", [True, False])
+def test_history_trusts_an_init_container_only_after_its_canary(safe, kubernetes, was_tried):
+    assert safe("put", NAME, "--canary" if was_tried else "--no-canary", stdin=b"two").code == 0
+    if was_tried:
+        kubernetes.leader.settle(leader.passed({leader.WEB: Evidence.CHECK}))
+    kubernetes.add(notify="restart", verify=True, probe=False, version=2)
+    containers = kubernetes.lists["pods"][-1]["spec"]["initContainers"]
+    (setting,) = (each for each in containers[0]["env"] if each["name"] == "SAFE_VERIFY")
+    setting["value"] = "container check"
+    containers.append({"name": "check"})
+    assert ("not proved" in safe("history", NAME, "--pods").text) != was_tried

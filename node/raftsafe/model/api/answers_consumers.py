@@ -39,6 +39,7 @@ class Consumer(Answer, frozen=True, kw_only=True):
     blocks_update: Annotated[bool, doc("It is not Ready, so its StatefulSet replaces no pod.")] = False
     stops_all_pods: Annotated[bool, doc("An update of its workload stops all pods before a new one is Ready.")] = False
     lacks_check_port: Annotated[bool, doc("It has no check, because it does not declare the port in `verify`.")] = False
+    checks_in_container: Annotated[bool, doc("Its `verify` names an init container.")] = False
 
     @property
     def group(self) -> str:

@@ -14,7 +14,7 @@ from raftsafe.cli import prose
 from raftsafe.cli.advice import held_traffic
 from raftsafe.client import canaries
 from raftsafe.client.errors import ClientError
-from raftsafe.client.merge import Rollout, full_name
+from raftsafe.client.merge import Rollout
 from raftsafe.client.rollouts import evidence, plan, rollouts
 from raftsafe.client.rollouts.plan import Remark
 from raftsafe.client.together import BackgroundCall
@@ -164,10 +164,10 @@ def find_held_traffic(session: Session, rollout: Rollout, consumers: Consumers) 
     services_in = functools.cache(functools.partial(_read_services, session, budget))
     pods = {pod.group: pod for pod in consumers.consumers if pod.pod and not pod.leaving and pod.namespace != HIDDEN}
     held = [pods[first.workload] for first in rollout.first_pods if first.way == Way.HOLD and first.workload in pods]
-    # A pod that is held by an init container, and not by its sidecar, has not started its application.
-    not_started = {full_name(pod) for pod in rollout.pods if pod.verifies and not pod.holds}
     about: list[tuple[str, Remark]] = []
-    for pod in (each for each in held if f"{each.namespace}/{each.pod}" not in not_started):
+    for pod in held:
+        if pod.checks_in_container:
+            continue  # its application does not start before the check has passed
         with contextlib.suppress(ForbiddenError, UnavailableError):
             about += ((pod.group, remark) for remark in _traffic_to(session, pod, services_in(pod.namespace)))
     left_out = sorted({namespace for _, namespace in budget.left_out})

@@ -125,7 +125,9 @@ def usage_of(
     _record_applications(result, updated, by_pod, listed)
     result.slowly_probed = _slowly_probed(updated, listed, rollout)
     result.unproved = canaries.describe_skipped(rollout.skipped) + _describe_init_workloads(listed, rollout)
-    result.unproved += evidence.describe_unproved(result.evidence, rollout, consumers or Consumers())
+    proofs = rollout.verdict.proofs if rollout.verdict is not None else ()
+    checked = {proof.workload: Evidence.CHECK for proof in proofs if proof.evidence == Evidence.CHECK}
+    result.unproved += evidence.describe_unproved(result.evidence | checked, rollout, consumers or Consumers())
     for pod in rollout.init_pods:
         if (pod.version or 0) < rollout.version:
             result.unknown.append(_describe_init_pod(pod))
@@ -189,7 +191,8 @@ def _notification(pod: Standing, receipt: Sidecar | None, consumer: Consumer | N
 def _evidence_in(pod: Standing, receipt: Sidecar | None, consumer: Consumer | None) -> Evidence:
     """Return what would show a wrong value in a pod that has the newest version."""
     notify, verifies = _notification(pod, receipt, consumer)
-    if verifies:
+    # Outside a canary, an init container skips its test. The verdict shows whether it has tested this version.
+    if verifies and not (consumer is not None and consumer.checks_in_container):
         return Evidence.CHECK
     if _has_started_with_newest(pod, consumer):
         lacks_probe = consumer is not None and (consumer.probes_only_port or not consumer.has_probe)

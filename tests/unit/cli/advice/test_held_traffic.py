@@ -1,5 +1,7 @@
 """A put names what sends work to a held pod, as far as the user can see it."""
 
+import functools
+
 import pytest
 
 from raftsafe.model.api.answers_consumers import Consumer, Consumers
@@ -17,8 +19,9 @@ LOCAL = {"internalTrafficPolicy": "Local"}
 SURGE = {"updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}}
 
 
-async def find_consumers(record):
-    return Consumers(consumers=(Consumer(namespace="shop", pod="web-0", kind="DaemonSet", workload="web"),))
+async def find_consumers(in_container, record):
+    web = Consumer(namespace="shop", pod="web-0", kind="DaemonSet", workload="web", checks_in_container=in_container)
+    return Consumers(consumers=(web,))
 
 
 def gate(name):
@@ -29,10 +32,10 @@ def gate(name):
 def warnings(safe, api, server):
     """Return a function that deploys a DaemonSet with a Service, and returns the put's warnings about its hold."""
 
-    def put(pod=None, service=None, annotations=None, workload=None, holds=True):
+    def put(pod=None, service=None, annotations=None, workload=None, holds=True, in_container=False):
         assert safe("put", NAME, "--for", "shop/api", stdin=b"one").code == 0
         Leader(server.node, NAME).will_plan((held if holds else entry)("shop/DaemonSet/web"))
-        vars(server.node.services)["find_consumers"] = find_consumers
+        vars(server.node.services)["find_consumers"] = functools.partial(find_consumers, in_container)
         names = {"name": "web", "namespace": "shop"}
         owner = {"kind": "DaemonSet", "name": "web", "controller": True}
         metadata = names | {"name": "web-0", "labels": {"app": "web"}, "ownerReferences": [owner]}
@@ -84,7 +87,5 @@ def test_what_respects_the_hold_gets_no_warning(warnings, shape):
     assert warnings(**shape) == []
 
 
-@pytest.mark.parametrize("by_sidecar", [True, False])
-def test_a_pod_that_an_init_container_holds_takes_no_work(warnings, server, by_sidecar):
-    server.node.sidecars.add("web-0", {NAME: 1}, namespace="shop", verifies=True, holds=by_sidecar)
-    assert bool(warnings(service={"selector": None})) == by_sidecar
+def test_a_pod_that_an_init_container_holds_takes_no_work(warnings):
+    assert warnings(service={"selector": None}, in_container=True) == []
