@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftsafe.model.canaries import Cause, Gap, Step
+from raftsafe.model.canaries import Cause, Evidence, Gap, Step
 from raftsafe.model.levels import Level
 from raftsafe.node.store.canary import FirstPod
 from raftsafe.node.store.store import Store
@@ -132,6 +132,13 @@ async def test_promotion_before_the_release_is_untried_although_a_pod_is_healthy
     await advance(api, first_pod(POD, step=Step.PASSED), participant(WORKER, obstacle=Gap.PAUSED), is_blocked=True)
     await api.call("PATCH", PATH, {"promote": True})
     assert await verdict(api) == {"version": 2, "outcome": "untried", "gaps": GAPS, **stored}
+
+
+async def test_promotion_after_the_release_is_untried_without_a_check_or_a_probe(api):
+    await advance(api, first_pod(POD, evidence=Evidence.NOTIFICATION))
+    await release(api)
+    await api.call("PATCH", PATH, {"promote": True})
+    assert (await verdict(api))["outcome"] == "untried"
 
 
 @pytest.mark.parametrize(("store_level", "user"), [(INTERIM, {}), (Level.PLANS, {"by": ADMIN})])

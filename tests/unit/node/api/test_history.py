@@ -6,28 +6,17 @@ import base64
 import pytest
 
 from raftsafe.model.levels import Level
-from raftsafe.node.kube.reviews import User
 
 from .backups import filled, other, restored, stored
 from .rig import ADMIN
+from .users import CONTROL, log_in
 
 __all__ = ["other"]  # fixtures
 
 NAME = "payments/db"
 PATH = f"/v1/secrets/{NAME}"
-CONTROL = "system:serviceaccount:raftsafe:safe-control"
 ALL_RIGHTS = ("*", "*", "*", "*")
 EDITOR = ("*", "safesecrets", "payments", "*")
-
-
-def log_in(api, name, *rights):
-    """Make Kubernetes authenticate the following requests as this user."""
-
-    async def authenticate(token):
-        return User(name)
-
-    api.node.authorizer.authenticate = authenticate
-    api.node.authorizer.rights[name] = set(rights or [ALL_RIGHTS])
 
 
 def encoded(fields):

@@ -6,6 +6,7 @@ from raftsafe.model.levels import Level
 
 from .backups import filled, other, restored
 from .canary_steps import NAME, PATH, advance, note_verified, settle
+from .users import CONTROL, log_in
 from .writes import PODS, WAYS, body, holders, write
 
 __all__ = ["other"]  # fixtures
@@ -60,6 +61,13 @@ async def test_write_reaches_all_pods_once_no_workload_verifies(api, verified, w
     await note_verified(api, verified=False)
     assert warnings(await write(api, way, b"new")) == []
     assert holders(api, b"new") == PODS
+
+
+async def test_safe_control_must_ask_for_the_canary_which_is_still_implied(api, verified):
+    log_in(api, CONTROL)
+    assert (await write(api, "apply", b"new")).status == 409
+    await write(api, "apply", b"new", canary=True)
+    assert record(api).trying.is_implied
 
 
 async def test_fact_changes_nothing_else_during_a_canary(api, plain):
