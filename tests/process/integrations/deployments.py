@@ -59,10 +59,10 @@ def running_site(folder):
                 yield site
 
 
-def register_pod(plane, name, account, env):
+def register_pod(plane, name, account, env, namespace="pods"):
     """Create a Ready pod, because a canary takes its first pods from the API server. Return the pod's token."""
-    inside = "/api/v1/namespaces/pods"
-    plane.token("pods", account)
+    inside = f"/api/v1/namespaces/{namespace}"
+    plane.token(namespace, account)
     variables = [{"name": key, "value": value} for key, value in env.items()]
     containers = [{"name": "sidecar", "image": "sidecar", "env": variables}]
     spec = {"serviceAccountName": account, "nodeName": "local", "containers": containers}
@@ -73,18 +73,24 @@ def register_pod(plane, name, account, env):
     return plane.create(f"{inside}/serviceaccounts/{account}/token", spec=bound)["status"]["token"]
 
 
+def start_sidecar(store, name, namespace, account, **settings):
+    """Start the sidecar of a new pod, and return the folder of its files."""
+    token, mount = store.folders.tokens / name, store.folders.mount(name)
+    env = programs.sidecar_env(store.ports, store.folders.ca_file, token, mount, name) | settings
+    token.write_text(register_pod(store.plane, name, account, env, namespace))
+    store.workloads[name] = workload = Workload(name, namespace, account, mount, token, f"sidecar-{name}")
+    command = (*programs.command("safe-sidecar"), "run")
+    store.supervisor.start(store._program(workload.process, command, env, store.folders.logs))
+    return mount
+
+
 class Pod:
     """A sidecar outside the SafeSecret's namespace, so that it outlives it. `seen` has each state of its files."""
 
     def __init__(self, team, name):
-        store, self.team, self.seen = team.site.store, team, []
-        token, self.mount = store.folders.tokens / name, store.folders.mount(name)
-        env = programs.sidecar_env(store.ports, store.folders.ca_file, token, self.mount, name)
-        env["SAFE_SECRETS"] = f"{team.name},pods/{team.namespace}"
-        token.write_text(register_pod(store.plane, name, team.namespace, env))
-        store.workloads[name] = workload = Workload(name, "pods", team.namespace, self.mount, token, f"sidecar-{name}")
-        command = (*programs.command("safe-sidecar"), "run")
-        store.supervisor.start(store._program(workload.process, command, env, store.folders.logs))
+        self.team, self.seen = team, []
+        secrets = f"{team.name},pods/{team.namespace}"
+        self.mount = start_sidecar(team.site.store, name, "pods", team.namespace, SAFE_SECRETS=secrets)
         until(self.files, "the pod has the secret")
 
     def files(self):
