@@ -15,7 +15,6 @@ __all__ = ["other"]  # fixtures
 
 NAME = "payments/db"
 PATH = f"/v1/secrets/{NAME}"
-ALL_RIGHTS = ("*", "*", "*", "*")
 EDITOR = ("*", "safesecrets", "payments", "*")
 
 

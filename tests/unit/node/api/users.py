@@ -2,6 +2,7 @@
 
 from raftsafe.node.kube.reviews import User
 
+ALL_RIGHTS = ("*", "*", "*", "*")
 CONTROL = "system:serviceaccount:raftsafe:safe-control"
 
 
