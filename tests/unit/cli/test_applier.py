@@ -95,7 +95,7 @@ def test_first_version_with_a_canary_is_not_said_to_have_reached_pods(safe, serv
     assert "no canary" in put.error and "at once" not in put.error
     server.node.sidecars.add("api-0", {})
     outcome = safe("rollout", "status", NAME).text.splitlines()[-1]
-    assert outcome.startswith("untried: ")
+    assert outcome.startswith("waiting: ")
     assert outcome.endswith("its rollout is not complete")
     history = safe("history", NAME, "--pods").text
     assert "not known: whether the applier accepts version 1" in history and "still needed" not in history

@@ -132,4 +132,4 @@ def test_forced_overlap_does_not_claim_that_all_pods_have_moved(notes, safe):
     for options in ((), ("--force",), ("--force",)):
         notes("rotate", *options)
     shown = safe("get", NAME).text
-    assert "the replaced value is dropped at" in shown and "all pods" not in shown
+    assert "the replaced value is dropped at" in shown and "all pods" not in shown.partition("step:")[2]

@@ -92,7 +92,7 @@ def test_put_with_a_pause_names_the_command_that_ends_it(safe, kubernetes):
         (entry(way=Way.NONE, obstacle=Gap.JOB), "will not try", "keep the old value valid"),
         (entry(way=Way.NONE, obstacle=Gap.NO_WORKLOAD), "will not try", "use a Deployment"),
         (entry(way=Way.RELOAD, evidence=Evidence.NOTIFICATION), "may not notice", 'add `raftsafe.io/verify: ":PORT'),
-        (entry(evidence=Evidence.START), "may not notice", "`readinessProbe`"),
+        (entry(evidence=Evidence.START), "may not notice", "container NAME"),
     ],
 )
 def test_gap_is_named_although_another_workload_tries_the_value(safe, kubernetes, workload, start, remedy):

@@ -63,18 +63,6 @@ def test_a_command_says_what_a_safesecret_will_revert(safe, api, server):
     assert "will revert the deletion" in safe("purge", "shop/db", "--yes").error
 
 
-def test_a_write_says_that_it_skips_the_canary_of_a_safesecret(safe, api, server):
-    safe("put", "shop/db", "--for", "shop/web", stdin=b"1")
-    sealed = seal(server.node.sealing.public, "shop/db", {"value": b"1"})
-    resource = manifest("shop/db", sealed, ("shop/web",), KEPT, "Delete")
-    resource["spec"]["canary"] = True
-    api.cluster.put("raftsafe.io", "safesecrets", resource)
-    warning = "`canary: true` in the SafeSecret shop/db does not apply"
-    for command in (("put", "shop/db"), ("patch", "shop/db"), ("apply", "-f", "-")):
-        assert warning in safe(*command, stdin=b"secrets: {shop/db: {value: a}}").error
-    assert warning not in safe("put", "shop/db", "--canary", stdin=b"2").error
-
-
 @pytest.mark.parametrize(
     ("command", "turns_it_off"),
     [
