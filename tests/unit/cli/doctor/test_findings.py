@@ -32,8 +32,8 @@ from .healthy import (
 def test_healthy_store_passes_every_check() -> None:
     found = examine(facts())
     assert {each.level for each in found} == {"ok"}, found
-    assert len({each.check for each in found}) == len(CHECKS) - 8  # rights says two things; nine checks have no ok
-    assert summary(found) == f"ok {len(CHECKS) - 8}"
+    assert len({each.check for each in found}) == len(CHECKS) - 7  # rights says two things; nine checks have no ok
+    assert summary(found) == f"ok {len(CHECKS) - 7}"
 
 
 def test_single_member_is_counted_in_the_singular() -> None:
