@@ -32,7 +32,7 @@ from .healthy import (
 def test_healthy_store_passes_every_check() -> None:
     found = examine(facts())
     assert {each.level for each in found} == {"ok"}, found
-    assert len({each.check for each in found}) == len(CHECKS) - 7  # rights says two things; nine checks have no ok
+    assert len({each.check for each in found}) == len(CHECKS) - 7  # rights says two things; eight checks have no ok
     assert summary(found) == f"ok {len(CHECKS) - 7}"
 
 
