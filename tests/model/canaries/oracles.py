@@ -129,7 +129,9 @@ class Oracles:
     def _check_hold(self, name, write):
         if self._lacks_web or write.is_ended_by_user:
             return
-        if any(pod.verified.get(name) == write.version for pod in self.web.created):
+        # A worker that tests the key too can vouch for it while the old pods of `web` fail.
+        testers = (pod for app in self.site.apps if app.template.check == "key" for pod in app.created)
+        if any(pod.verified.get(name) == write.version for pod in testers):
             return
         for pod in self.site.pods:
             is_held = pod.app.namespace == "shop" and pod.template.holds
@@ -261,7 +263,8 @@ class Oracles:
         has_timely_release = story.release_at is not None and write.at - STEP_SECONDS <= story.release_at <= write.at
         if story.release_at is not None and not has_timely_release:
             return
-        if site.is_old_key_revoked:
+        # An init container cannot be asked whether the old key still works, so the watch is kept.
+        if site.is_old_key_revoked and not self.web.template.container_seconds:
             seconds = (self.cured_at or site.now) - write.at
             assert seconds <= story.restart_seconds + 30, f"the outage has lasted {seconds} s"
         if any(app.template.check in ("down", "refused") for app in site.apps):
@@ -272,6 +275,9 @@ class Oracles:
         is_deployment = self.web.kind == "Deployment"
         if self.web.spec.get("strategy") or (self.web.replicas >= 4 if is_deployment else self.web.replicas == 2):
             seconds -= self.web.template.start_seconds
+        # In a plain restart, an init container skips its test.
+        tested = (app for app in site.apps if app.template.container_seconds)
+        seconds -= sum(app.replicas * (app.template.container_seconds + STEP_SECONDS) for app in tested)
         assert seconds <= story.restart_seconds + 120, f"a right key has taken {seconds} s"
         for app in site.apps:
             is_released = has_timely_release and app.namespace == "shop"

@@ -1,7 +1,6 @@
 """Each outcome and each advice says what it rests on, and each wait names what it is for."""
 
 import json
-from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -12,6 +11,7 @@ from raftsafe.sidecar.wire.messages import Report
 
 from . import leader
 from .node_view import NAME, kubernetes
+from .rollouts.polls import simulate_clock
 
 __all__ = ["kubernetes"]  # fixtures
 
@@ -39,7 +39,7 @@ def passed(trying):
 
 def test_pass_claims_only_health_and_the_advice_asks_for_a_request(safe, passed):
     done = safe("rollout", "status", NAME, "--wait")
-    outcome = f"passed: pods stayed healthy. Before you revoke the old value: safe history {NAME} --pods"
+    outcome = f"passed: version 2 passed its probes. Before you revoke the old value: safe history {NAME} --pods"
     assert (done.code, done.text.splitlines()[-1]) == (0, outcome)
     evidence, exceptions, verdict = safe("history", NAME, "--pods").text.splitlines()[-3:]
     assert evidence.startswith("all pods have version 2 since ") and evidence.endswith("started with it")
@@ -75,7 +75,8 @@ def test_what_is_not_proved_makes_the_pass_partial_and_stands_above_the_advice(s
     done = safe("rollout", "status", NAME, "--wait")
     *above, outcome = done.text.splitlines()
     (line,) = (line for line in above if line.startswith("not proved: "))
-    assert (done.code, outcome.partition(":")[0]) == (0, "passed in part") and named in line
+    assert (done.code, outcome.partition(":")[0]) == (0, "passed") and named in line
+    assert "with the exceptions above" in outcome
     assert json.loads(safe("rollout", "status", NAME, "--json").text)["unproved"] == [line]
     *above, verdict = safe("history", NAME, "--pods").text.splitlines()
     assert line in above and "what is not proved" in verdict
@@ -87,7 +88,7 @@ def test_a_gap_of_the_verdict_makes_the_pass_partial_and_is_named_once(safe, try
     trying.leader.settle(leader.passed(GOOD, gaps=((leader.WEB, gap),)))
     *above, outcome = safe("rollout", "status", NAME, "--wait").text.splitlines()
     (line,) = (line for line in above if WEB in line)
-    assert outcome.startswith("passed in part: ")
+    assert outcome.startswith("passed: ") and "with the exceptions above" in outcome
     *above, verdict = safe("history", NAME, "--pods").text.splitlines()
     if gap is Gap.FILE_ONLY:
         assert "you can revoke" not in verdict
@@ -131,7 +132,7 @@ def test_status_names_the_workload_and_how_to_replace_a_pod_that_holds_it_up(
     add_outdated(kubernetes, ready=ready)
     add_outdated(kubernetes)
     slept = []
-    monkeypatch.setattr(rollout, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append))
+    simulate_clock(monkeypatch, slept)
     done = CliRunner().invoke(rollout.status, [NAME, "--wait", "--timeout", "5"], env=safe.env, catch_exceptions=False)
     assert done.exit_code == 3 and f"waiting for the restart of {WEB}" in done.stderr.splitlines()[0]
     assert done.stderr.count("kubectl -n payments delete pod web-0\n") == 2 * is_stuck, "while it waits, and at the end"
@@ -144,3 +145,16 @@ def test_no_line_says_that_a_restart_ends_the_use_of_a_version(safe, kubernetes)
     for command in (("rollout", "status", NAME), ("history", NAME, "--pods"), ("sidecars",)):
         said = safe(*command).text
         assert "started with" in said and "until it restarts" not in said
+
+
+@pytest.mark.parametrize("was_tried", [True, False])
+def test_history_trusts_an_init_container_only_after_its_canary(safe, kubernetes, was_tried):
+    assert safe("put", NAME, "--canary" if was_tried else "--no-canary", stdin=b"two").code == 0
+    if was_tried:
+        kubernetes.leader.settle(leader.passed({leader.WEB: Evidence.CHECK}))
+    kubernetes.add(notify="restart", verify=True, probe=False, version=2)
+    containers = kubernetes.lists["pods"][-1]["spec"]["initContainers"]
+    (setting,) = (each for each in containers[0]["env"] if each["name"] == "SAFE_VERIFY")
+    setting["value"] = "container check"
+    containers.append({"name": "check"})
+    assert ("not proved" in safe("history", NAME, "--pods").text) != was_tried

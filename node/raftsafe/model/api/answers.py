@@ -431,6 +431,16 @@ class Secret(Attributes, frozen=True, kw_only=True, dict=True):
     ) = UNSET
     risks: Annotated[LoginRisks, doc("Only with risks=true, an applier and generated fields.")] | UnsetType = UNSET
     no_canary: NoCanary | UnsetType = UNSET
+    verified: Annotated[bool, doc("A workload of its namespace uses it, and has `raftsafe.io/verify`.")] = False
+
+    @property
+    def tries_changes(self) -> bool:
+        """Whether each change of what pods see gets a canary, unless its write has `no_canary`."""
+        return self.requires_canary(verified=self.verified)
+
+    @property
+    def tries_rotations(self) -> bool:
+        return bool(self.rotate_canary) or self.tries_changes
 
 
 class Page(Answer, frozen=True, kw_only=True):
@@ -556,6 +566,7 @@ class Standing(Pod, frozen=True, kw_only=True):
     held: Annotated[str, doc("While `hold=yes` keeps it from becoming Ready: the last answer of `verify`.")] = ""
     held_version: Annotated[int, doc("The version of this secret for which it is held; 0 for none.")] = 0
     verified: Annotated[bool, doc("It was held for the newest version, and `verify` has passed with it.")] = False
+    is_checking: Annotated[bool, doc("`verify` has no result for its newest files yet.")] | UnsetType = UNSET
 
     @property
     def is_restart_due(self) -> bool:

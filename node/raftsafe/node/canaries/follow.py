@@ -55,7 +55,7 @@ def _witness(participant: Participant, old: Sequence[Pod], look: Look) -> Pod | 
     """Keep the pod that repeats its check, or choose the oldest that serves, which a rolling update stops last."""
     if participant.step is Step.QUEUED:
         return None
-    checked = (pod for pod in old if pod.is_connected and pod.spec.verifies)
+    checked = (pod for pod in old if pod.is_connected and pod.spec.verifies and not pod.spec.check_container)
     return max(checked, key=lambda pod: (pod.name == participant.witness, pod.serves(look.wall_ms)), default=None)
 
 

@@ -62,7 +62,7 @@ def test_put_promises_nothing_if_no_plan_comes(safe, kubernetes):
     kubernetes.add(notify="restart", verify=True, holds=True)
     kubernetes.leader.wait_for_test()
     began = time.monotonic()
-    assert put(safe) == ["the store has not chosen the pods that try it first yet", FOLLOW]
+    assert put(safe) == [FOLLOW]
     assert time.monotonic() - began >= PLAN_SECONDS
 
 
@@ -92,7 +92,7 @@ def test_put_with_a_pause_names_the_command_that_ends_it(safe, kubernetes):
         (entry(way=Way.NONE, obstacle=Gap.JOB), "will not try", "keep the old value valid"),
         (entry(way=Way.NONE, obstacle=Gap.NO_WORKLOAD), "will not try", "use a Deployment"),
         (entry(way=Way.RELOAD, evidence=Evidence.NOTIFICATION), "may not notice", 'add `raftsafe.io/verify: ":PORT'),
-        (entry(evidence=Evidence.START), "may not notice", "`readinessProbe`"),
+        (entry(evidence=Evidence.START), "may not notice", "container NAME"),
     ],
 )
 def test_gap_is_named_although_another_workload_tries_the_value(safe, kubernetes, workload, start, remedy):
@@ -131,7 +131,6 @@ def test_every_write_with_a_canary_warns(safe, kubernetes):
         (("patch", NAME, "--canary"), b"2"),
         (("apply", "-f", "-"), FILE),
         (("put", NAME, "--canary", "--generate", "key=bytes:32", "--rotate-every", "30d"), b""),
-        (("rotate", NAME), b""),
     ]
     for words, stdin in writes:
         done = safe(*words, stdin=stdin)

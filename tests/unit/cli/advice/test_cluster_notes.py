@@ -14,6 +14,7 @@ from ....fakes.answers import made
 from ....fakes.installation import placed
 from ..doctor.healthy import facts, installed, levels, said
 from ..in_cluster import api, moved, safe
+from ..leader import Leader
 
 __all__ = ["api", "safe"]  # fixtures
 
@@ -62,18 +63,6 @@ def test_a_command_says_what_a_safesecret_will_revert(safe, api, server):
     assert "will revert the deletion" in safe("purge", "shop/db", "--yes").error
 
 
-def test_a_write_says_that_it_skips_the_canary_of_a_safesecret(safe, api, server):
-    safe("put", "shop/db", "--for", "shop/web", stdin=b"1")
-    sealed = seal(server.node.sealing.public, "shop/db", {"value": b"1"})
-    resource = manifest("shop/db", sealed, ("shop/web",), KEPT, "Delete")
-    resource["spec"]["canary"] = True
-    api.cluster.put("raftsafe.io", "safesecrets", resource)
-    warning = "`canary: true` in the SafeSecret shop/db does not apply"
-    for command in (("put", "shop/db"), ("patch", "shop/db"), ("apply", "-f", "-")):
-        assert warning in safe(*command, stdin=b"secrets: {shop/db: {value: a}}").error
-    assert warning not in safe("put", "shop/db", "--canary", stdin=b"2").error
-
-
 @pytest.mark.parametrize(
     ("command", "turns_it_off"),
     [
@@ -91,10 +80,11 @@ def test_a_write_says_that_it_turns_off_the_canary_of_rotations(safe, command, t
     assert ("through a canary" in safe("get", "shop/db").text) != turns_it_off
 
 
-def test_a_patch_turns_on_the_canary_of_rotations(safe):
+def test_a_patch_turns_on_the_canary_of_rotations(safe, server):
     assert safe("put", "shop/db", stdin=b"one").code == 0
     done = safe("patch", "shop/db", "--generate", "--rotate-every", "30d", "--canary")
     assert done.code == 0, done.error
     assert json.loads(safe("get", "shop/db", "--json").text)["version"] == 1
-    assert safe("rotate", "shop/db").code == 0
+    Leader(server.node, "shop/db").will_plan(is_blocked=True)
+    assert safe("rotate", "shop/db").code == 3
     assert json.loads(safe("get", "shop/db", "--json").text)["canary"]["state"] == "running"

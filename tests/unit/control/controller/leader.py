@@ -41,15 +41,21 @@ class Leader:
     def settle(self, verdict=None, name="shop/db"):
         self._commit(commands.Settle, name, index=self._index(name), verdict=verdict or Passed(PROOFS))
 
-    def undo(self, pod, detail):
-        verdict = Undone(Cause.CHECK_FAILED, pod, detail)
+    def undo(self, pod, detail, cause=Cause.CHECK_FAILED):
+        verdict = Undone(cause, pod, detail)
         version = self._server.node.store.get("shop/db").version
         self._commit(commands.Undo, "shop/db", if_version=version, why=f"{pod}: {detail}", verdict=verdict)
+
+    def note_verified(self):
+        self._propose(commands.NoteVerified, names=("shop/db",), verified=True)
 
     def _index(self, name):
         return self._server.node.store.get(name).index
 
     def _commit(self, kind, name, **fields):
+        self._propose(kind, name=name, **fields)
+
+    def _propose(self, kind, **fields):
         node = self._server.node
-        command = kind(rid=os.urandom(16), t=int(time.time() * 1000), actor="node safe-0", name=name, **fields)
+        command = kind(rid=os.urandom(16), t=int(time.time() * 1000), actor="node safe-0", **fields)
         self._server.call(node.raft.propose(encode(command, node.store.level), 1.0))

@@ -44,6 +44,7 @@ from raftsafe.control.controller.safesecrets.reconcile import (
 from raftsafe.control.controller.store import Store
 from raftsafe.control.controller.trouble import Trouble
 from raftsafe.install.installation import NAMESPACE
+from raftsafe.kube import pod_status
 from raftsafe.kube.api import Api, utc_now
 from raftsafe.kube.errors import ForbiddenError
 from raftsafe.kube.objects import write_event
@@ -103,6 +104,7 @@ class SecretReconciler:
         """Reconcile one SafeSecret. Return the seconds until its next reconciliation, or None if it no longer exists.
         Errors from the API server propagate.
         """
+        has_had_conflict = False
         for _ in range(MAX_STEPS):
             resource = self._api.get(path_of(name))
             if resource is None:
@@ -123,7 +125,8 @@ class SecretReconciler:
                     self._write_status(resource, continued)
                     continue
                 marks = {version.version: version.mark for version in history} or None
-                action = reconcile.decide(resource, stored, marks, self._may_have_written(resource))
+                now_ms = pod_status.ms(self._now())
+                action = reconcile.decide(resource, stored, marks, self._may_have_written(resource), now_ms)
                 if action is None:
                     return self._report(resource, stored, history, marks)
                 if isinstance(action, Apply) and trial.still_waits(resource, stored):
@@ -136,6 +139,10 @@ class SecretReconciler:
                 self._write_status(resource, stalled.updated(status, is_final=True))
                 return RESYNC_SECONDS
             except ClientError as error:
+                # The secret may have become verified since it was read. A failure in the status would end a deployment.
+                if error.code == "conflict" and not has_had_conflict:
+                    has_had_conflict = True
+                    continue
                 return self._report_store_error(resource, error, stored)
         # The steps of this call are used up, so continue soon.
         return POLL_SECONDS
@@ -144,7 +151,7 @@ class SecretReconciler:
         """Record a first write or a canary in advance, so that its outcome can be found after a crash. Return whether
         the resource still exists.
         """
-        status = reconcile.pending_status(resource, stored) or resource.get("status") or {}
+        status = reconcile.pending_status(resource, body, stored) or resource.get("status") or {}
         status = status | ownership.first_write_notes(resource, stored)
         was_refused = reconcile.current_condition(resource).get("status") == "False"
         if was_refused and status != resource.get("status"):
@@ -195,7 +202,6 @@ class SecretReconciler:
                 log.info("%s is at version %d in the store", name, version)
                 self._warn_of_write(resource, ownership.warnings(resource))
                 self._warn_of_write(resource, self._write_events.about_history(write, answer))
-                self._warn_of_write(resource, self._write_events.about_holds(write, answer))
                 self._warn_of_write(resource, self._write_events.about_pods(write, answer))
 
     def _undelete(self, name: str) -> None:

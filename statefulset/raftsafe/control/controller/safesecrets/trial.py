@@ -7,7 +7,7 @@ the history decide then. reconcile.py explains the other terms.
 from collections.abc import Iterable
 from typing import Any
 
-from raftsafe.client.canaries import describe_canary, describe_decision, describe_skipped, describe_way_out
+from raftsafe.client.canaries import describe_canary, describe_decision, describe_skipped, describe_way_out, is_proved
 from raftsafe.control.controller.safesecrets.reconcile import (
     BLOCKED,
     FAILED_MARKS,
@@ -58,6 +58,8 @@ def trial_status(
         return dict(resource["status"])
     if verdict is not None and verdict.outcome != "undone":  # that holds even if the secret has changed since
         gaps = describe_skipped(verdict.gaps, namespace)
+        if verdict.outcome == "passed" and not is_proved(verdict):
+            gaps.insert(0, "no check or probe has tested it")
         return stored_status(resource, version, now, verdict.outcome == "untried", gaps)
     if stored is not None and own_canary is None and verdict is None:
         # The version has no canary any more. Its mark is "" if it passed, and None if the history is not available.
@@ -69,9 +71,9 @@ def trial_status(
     outcome = f"version {version} was replaced or deleted during its canary"
     if own_canary is not None and own_canary.state == "undone":
         outcome = describe_canary(own_canary, namespace, verdict=verdict)
-    return with_ready_condition(
-        resource, False, UNDONE, f"{outcome}; it is not written again until the spec changes", now
-    )
+    # A right value that was undone with its partner needs a new spec too.
+    retry = "it is not written again until the spec changes, so to retry a value, seal it again"
+    return with_ready_condition(resource, False, UNDONE, f"{outcome}; {retry}", now)
 
 
 def _mark(version: int, stored: Secret, marks: Marks) -> str | None:
@@ -98,4 +100,4 @@ def _describe_running(resource: Resource, canary: Canary) -> str:
     if canary.behind:
         return f"{progress}; it goes on by itself when that one has ended; to go back: `safe rollout undo {name}`"
     tools = "a canary can outlast the timeout of Helm or Flux, so set that to 15m"
-    return f"{progress}; `safe rollout status {name} --wait` follows it; {tools}"
+    return f"{progress}; {tools}"
