@@ -105,6 +105,8 @@ def _fetch_notes(client: Client, name: str, deadline: float, planned_by: float |
     consumers = listing.result_by(deadline, Consumers(error="the store did not respond in time"))
     remarks = evidence.gaps(rollout, consumers) + _held_traffic_by(deadline, client, rollout, consumers)
     warnings = [f"warning: {remark}" for remark in remarks]
+    if rollout.canary is None:  # it has ended at once, so only its verdict names the workloads
+        warnings += canaries.describe_skipped(rollout.skipped)
     if rollout.is_blocked:
         warnings.append(f"hint: {canaries.describe_way_out(name)}")
     return _Notes(_describe_plan(rollout), warnings, is_paused=rollout.is_paused)

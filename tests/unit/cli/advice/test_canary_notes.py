@@ -54,8 +54,10 @@ def test_put_waits_for_the_plan_and_prints_only_that_and_the_next_command(safe, 
 
 
 def test_put_says_that_its_canary_has_ended_without_a_reader(safe, kubernetes):
-    said = put_while(safe, kubernetes, lambda: kubernetes.leader.settle(Untried(Waiver.NO_READER)))
+    verdict = Untried(Waiver.NO_READER, gaps=(("payments/Job/export", Gap.JOB),))
+    said = put_while(safe, kubernetes, lambda: kubernetes.leader.settle(verdict))
     assert said[0].startswith("version 2 goes to all pods untested, because no running pod")
+    assert said[1].startswith("did not try it: Job payments/export")
 
 
 def test_put_promises_nothing_if_no_plan_comes(safe, kubernetes):
