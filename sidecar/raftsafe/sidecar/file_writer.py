@@ -22,6 +22,7 @@ from raftsafe.sidecar.render.renderer import Renderer, render_templates
 from raftsafe.sidecar.settings.environment import Settings
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names, reasons
+lazy from raftsafe.sidecar.files import rereads
 lazy from raftsafe.sidecar.files.mounted import MountedDirectories
 lazy from raftsafe.sidecar.hold.container import ContainerHold
 lazy from raftsafe.sidecar.hold.run import Hold
@@ -93,6 +94,7 @@ class FileWriter:
         """The task that renders the templates of the update in progress, if any."""
         self._crashes: Crashes | None = None
         """None until the first template is rendered, because most pods have none."""
+        self._rereads = rereads.start(settings, self.files) if settings.watches_reads else None
         self._notifier: Notifier | None = None
         """Notifies the application and checks its health. None without a notify or verify rule, and in init mode."""
         if (settings.notify or settings.verify) and settings.mode == "run":
@@ -103,6 +105,7 @@ class FileWriter:
                 lambda _: self._send_report(),
                 self.files.clear_pending_notification,
                 settings.verify_route,
+                self._rereads.problem if self._rereads is not None else None,
             )
         self._hold: Hold | ContainerHold | None = None
         """Decides when a hold ends. None in a pod that is never held, and in init mode."""
@@ -116,6 +119,8 @@ class FileWriter:
         saved = self.files.recover()
         if saved.secrets:
             log(f"found {counted(len(saved.secrets), 'secret')} from an earlier run, index {saved.index}")
+        if self._rereads is not None:
+            self._rereads.recover()
         if self._notifier is not None:
             pending = self.files.notification_pending
             if pending:
@@ -238,8 +243,10 @@ class FileWriter:
         # Another pod of an applier may have applied a version that this one has missed, so equal files prove nothing.
         misses_version = self.files.manifest.misses_version(update)
         write = self.files.remove if update.partial else self.files.apply
+        # A first set with versions on trial begins a hold, which a pod that only watches its reads must not have.
+        stored = replace(update, trials=None) if self._settings.watches_reads and self._hold is None else update
         try:
-            swapped = write(update, own_namespace, plan.rendered, notify)
+            swapped = write(stored, own_namespace, plan.rendered, notify)
         except WriteError as error:
             if smaller := self._smaller_plan(update, plan, error):
                 self._write_plan(update, own_namespace, smaller)
@@ -250,6 +257,8 @@ class FileWriter:
             update = replace(update, changes={**update.changes, **dict.fromkeys(lost)})
         if swapped:
             self._after_swap(update)
+        if self._rereads is not None:
+            self._rereads.on_files_written(update, own_namespace)
         if self._notifier is not None:
             changed = swapped and self.files.changed
             self._notifier.on_files_written(update.index, changed or misses_version, changed and notify)

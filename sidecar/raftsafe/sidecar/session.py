@@ -478,6 +478,7 @@ class Session:
             excluded=self._settings.excluded_secrets,
             removed=self._inventory.removed_versions(have),
             holds=bool(self._settings.holds or self._settings.check_container) and keeps_running,
+            watches_reads=self._settings.watches_reads,
             written=self._inventory.write_times(have),
         )
 

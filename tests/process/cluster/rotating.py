@@ -24,7 +24,8 @@ class Cluster(LinkedCluster):
         application = self._closing.enter_context(contextlib.closing(Application()))
         application.status = 200
         application.listen()
-        self.add_workload(name, settings={"SAFE_VERIFY": f"http GET http://127.0.0.1:{application.port}/ watch=1"})
+        verify = f"http GET http://127.0.0.1:{application.port}/ watch=1"
+        self.add_workload(name, settings={"SAFE_VERIFY": verify, "SAFE_NOTIFY": "none"})
 
     def run(self, *words, stdin=b""):
         done = self.safe(*words, stdin=stdin)

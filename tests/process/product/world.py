@@ -61,7 +61,11 @@ class World(DevCluster):
     def add_workload(self, name, **options):
         if name in limits.CHECKED:
             verify = f"http GET http://127.0.0.1:{self._application.port}/ delay=0 timeout=60 watch=0"
-            options = {"serviceaccount": limits.CHECKED[0], "settings": {"SAFE_VERIFY": verify}}
+            settings = {
+                "SAFE_VERIFY": verify,
+                "SAFE_NOTIFY": "none",
+            }  # the test reads the files, but the check does not
+            options = {"serviceaccount": limits.CHECKED[0], "settings": settings}
         return super().add_workload(name, **options)
 
     def start(self):

@@ -330,6 +330,7 @@ class Greeter:
             notify_kind=hello.notify_kind if hello.notify_kind in NOTIFY_KINDS else "",
             verifies=hello.verifies,
             holds=hello.holds,
+            watches_reads=hello.watches_reads,
             optional=frozenset(hello.optional),
             excluded=frozenset(hello.excluded),
             is_new=hello.index == 0 and not hello.have,

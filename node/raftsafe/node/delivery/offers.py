@@ -325,9 +325,9 @@ class Offers:
         if ends_pass and subscriber.lag_start_ms and not subscriber.lag_index and not subscriber.pending:
             subscriber.lag_index = now.index
         self._context.counters["syncs_sent"] += 1
-        if subscriber.holds:
+        if subscriber.wants_trials:
             subscriber.trials = trials.of(subscriber, self._context.source)
-        if subscriber.holds or subscriber.witnessed:
+        if subscriber.wants_trials or subscriber.witnessed:
             sync = m.Sync(now.index, now.stale, completes_set, subscriber.trials, bool(subscriber.witnessed))
             self.send(subscriber, m.pack(sync))
         else:

@@ -76,6 +76,8 @@ class Subscription:
     """Whether it reports that it has a `verify` check."""
     holds: bool = False
     """Whether that check has `hold=yes`."""
+    watches_reads: bool = False
+    """Whether that check fails until the application has reread the versions on trial."""
     written: Mapping[str, int] = field(default_factory=dict)
     """When each version in `have` was written, as far as the sidecar knows."""
     doubtful_after_ms: int | None = None
@@ -205,6 +207,7 @@ class Subscriber:
         "versions",
         "volume",
         "want",
+        "wants_trials",
         "withdrawn",
         "witnessed",
     )
@@ -223,6 +226,7 @@ class Subscriber:
         self.verifies = subscription.verifies
         self.verifier = subscription.verifier
         self.holds = subscription.holds
+        self.wants_trials = subscription.holds or subscription.watches_reads
         self.instance = subscription.instance
         self.agent = subscription.agent
         self.mode = subscription.mode
@@ -251,7 +255,7 @@ class Subscriber:
         self.trial_indexes: Mapping[str, int] | None = None
         """The log index at which each version on trial was sent, or was found in the pod when this stream began."""
         self.trials: Mapping[str, int] | None = None
-        """If it `holds`: the versions on trial that its last SYNC listed."""
+        """If it `wants_trials`: the versions on trial that its last SYNC listed."""
         self.witnessed = NOTHING
         """The secrets whose canaries ask it to repeat its check."""
         self.denied: dict[str, str] | None = None

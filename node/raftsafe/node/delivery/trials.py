@@ -1,4 +1,4 @@
-"""Decides which of a pod's versions are on trial, for a sidecar with `hold=yes`. Pure.
+"""Decides which of a pod's versions are on trial, for a sidecar that holds or watches its application's reads. Pure.
 
 The sidecar holds a pod that starts with such a version, and releases it when that version stops being listed. So a
 version that was undone or superseded stays listed for as long as the pod has it.
@@ -11,7 +11,7 @@ from raftsafe.node.store.store import Store
 
 
 def of(subscriber: Subscriber, store: Store) -> dict[str, int]:
-    """Return `Sync.trials` for a subscriber that holds."""
+    """Return `Sync.trials` for a subscriber that wants them."""
     return {name: version for name, version in subscriber.versions.items() if has_trial(subscriber, store.get(name))}
 
 

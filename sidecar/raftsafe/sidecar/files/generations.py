@@ -191,8 +191,7 @@ class Generations:
         fields = {}
         for field_name, path in self.manifest.secrets[name].files():
             try:
-                with open(f"{self._path(self._current)}/{path}", "rb") as file:
-                    fields[field_name] = file.read()
+                fields[field_name] = tree.read(f"{self._path(self._current)}/{path}")
             except OSError as error:
                 is_missing = error.errno == errno.ENOENT
                 raise WriteError(reasons.WRITE_FAILED, f"{path} cannot be read: {error.strerror}", is_missing) from None
@@ -223,8 +222,8 @@ class Generations:
 
     def has_content(self, path: str, data: bytes) -> bool:
         """Return whether a file of the current generation holds exactly these bytes."""
-        with contextlib.suppress(OSError), open(f"{self._path(self._current)}/{path}", "rb") as file:
-            return file.read() == data
+        with contextlib.suppress(OSError):
+            return tree.read(f"{self._path(self._current)}/{path}") == data
         return False
 
     def clear_pending_notification(self) -> None:

@@ -45,8 +45,7 @@ def unpack(bundle: bytes) -> Files:
 
 
 def read(path: str) -> File:
-    with open(path, "rb") as file:
-        return File(file.read(), stat.S_IMODE(os.fstat(file.fileno()).st_mode))
+    return File(tree.read(path), stat.S_IMODE(os.stat(path).st_mode))
 
 
 class Mirror:

@@ -10,7 +10,7 @@ import json
 import os
 import stat
 from collections.abc import Iterator, Mapping, Set
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from raftsafe.sidecar.wire import reasons
 
@@ -18,6 +18,18 @@ DIRECTORY_MODE: Final = 0o755
 NO_SPACE_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.ENOMEM})
 """The error numbers that mean that the volume is full."""
 _CREATE_FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+
+
+class Observer(Protocol):
+    """Tells which files other processes have opened: see opens.py."""
+
+    def watch(self, path: str, data: bytes) -> None: ...
+
+    def is_opened(self, path: str) -> bool: ...
+
+
+observer: Observer | None = None
+"""There is one for the whole process, because it must learn of every write() and read()."""
 
 
 class WriteError(Exception):
@@ -58,6 +70,18 @@ def write(path: str, data: bytes, mode: int, group: int | None = None) -> None:
         os.fchmod(descriptor, mode)
     finally:
         os.close(descriptor)
+    if observer is not None:
+        observer.watch(path, data)
+
+
+def read(path: str) -> bytes:
+    """Read a file, so that the observer does not take that for a read by the application."""
+    was_opened = observer is not None and observer.is_opened(path)
+    with open(path, "rb") as file:
+        data = file.read()
+    if observer is not None and not was_opened:
+        observer.watch(path, data)
+    return data
 
 
 def make_directory(path: str, group: int | None = None) -> None:

@@ -48,6 +48,7 @@ class Notifier:
 
     `jitter` returns a random number from 0 to 1. `report` is called when the application's state has changed, and
     `on_all_notified` when the application has been notified of every change. `route` is that of `verify`.
+    `find_unread` returns why a successful health check has tested an earlier value, or "".
     """
 
     def __init__(
@@ -58,11 +59,13 @@ class Notifier:
         report: Callable[[m.Report], None],
         on_all_notified: Callable[[], None] = lambda: None,
         route: Route = LOOPBACK,
+        find_unread: Callable[[], str] | None = None,
     ) -> None:
         self.follow_up = FollowUp(notify, verify)
         self._notify = notify
         self._verify = verify
         self._route = route
+        self._find_unread = find_unread
         self._chance = jitter
         """Returns a random number from 0 to 1."""
         self._report = report
@@ -183,11 +186,21 @@ class Notifier:
             return
         before = self.follow_up.health_error
         outcome = _outcome_of(task)
+        if unread := self._unread_problem():
+            outcome = Outcome(outcome.error or unread)
         self._finish_attempt(outcome)
         if is_absence(outcome.error) and self._port_timer is None:
             self._watch_port(was_closed=False)
         if (health_error := self.follow_up.health_error) != before:
             log(f"the application is unhealthy: {health_error}" if health_error else "the application is healthy again")
+
+    def _unread_problem(self) -> str:
+        assert self._verify is not None
+        if self._find_unread is None:
+            return ""
+        if self._route.is_optional and not check(self._verify).is_running:
+            return ""  # a worker that only shares the annotation was asked nothing
+        return self._find_unread()
 
     def _watch_port(self, was_closed: bool) -> None:
         """Check the application's health as soon as it listens, because a canary or a rotation waits for the result."""

@@ -86,6 +86,8 @@ class Settings:
     holds: bool = False
     """Whether `verify` has `hold=yes`. The webhook passes that as SAFE_HOLD."""
     verify_route: routes.Route = routes.LOOPBACK
+    watches_reads: bool = False
+    """Whether a running pod has a `verify` request, and does not say in `notify` how it gets a new value."""
 
     @property
     def visible_directory(self) -> str:
@@ -308,4 +310,5 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         restricted_containers=_split_list(env.get(replacement.RESTRICTED_VARIABLE, "")),
         holds=holds,
         verify_route=_read_route(env),
+        watches_reads=mode == "run" and isinstance(verify, VerifyRule) and not env.get("SAFE_NOTIFY", "").strip(),
     )

@@ -86,6 +86,8 @@ class Hello(Declared):
     """The last versions of a few secrets that were removed from the files. The pod accepts no older ones."""
     holds: Annotated[Flag, OMIT_EMPTY] = False
     """The pod is not Ready until its health check passes, if it starts with a version in `Sync.trials`."""
+    watches_reads: Annotated[Flag, OMIT_EMPTY] = False
+    """The health check fails until the application has reread the files of the versions in `Sync.trials`."""
     written: Mapping[str, int] = field(default_factory=dict)
     """The `Secret.written_ms` of the versions in `have`, where it is known."""
 
@@ -304,7 +306,7 @@ class Sync(Declared):
     full: Flag
     """Whether the secrets named on this stream are the complete set, so that the client must remove all others."""
     trials: Annotated[Mapping[str, int] | None, codec.secret_versions(1), OPTIONAL] = None
-    """The client's versions that have not passed their canary. None without `Hello.holds`."""
+    """The client's versions that have not passed their canary. None without `Hello.holds` or `watches_reads`."""
     rechecks: Annotated[Flag, OMIT_EMPTY] = False
     """A canary needs to know whether the previous value still works. Until the next Sync without this flag, the client
     repeats its health check, even if the application is healthy."""
