@@ -150,6 +150,10 @@ rules:
   - apiGroups: [""]
     resources: [limitranges, resourcequotas]
     verbs: [list]
+  # A pod that does not declare the port of its check is a server if a Service sends requests to that port.
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [list]
   # Whether a namespace belongs to another store (the label raftsafe.io/store).
   - apiGroups: [""]
     resources: [namespaces]

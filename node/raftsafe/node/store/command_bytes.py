@@ -45,7 +45,7 @@ _OPTIONAL_COLUMNS: Final = (
 )
 """Columns that a command can do without below their level. Without `purpose`, an edit of both versions restarts the
 canary. Without `defect`, the leader undoes it. Without `keeps`, the history drops its oldest version. Without
-`author`, `untouched` and `verdict`, the history says less. Without the others, an applier works as in 0.4.0."""
+`author`, `untouched` and `verdict`, the history says less. Without the others, an applier has fewer safeguards."""
 _ORIGIN_KEYS: Final = Origin.__required_keys__
 
 

@@ -8,8 +8,9 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from raftsafe.client.rollouts.plan import Remark
-from raftsafe.model.kube import labels, rolling_update
+from raftsafe.model.kube import rolling_update
 from raftsafe.model.kube.documents import Document
+from raftsafe.model.kube.services import selects
 
 _GKE_GATE: Final = "cloud.google.com/load-balancer-neg-ready"
 """GKE adds this readiness gate to the pods, so their template does not have it."""
@@ -38,7 +39,7 @@ def describe(
     `services` are those of its namespace. They and the `workload` are None if the user may not read them.
     """
     spec = pod["spec"]
-    selecting = [service for service in services or () if _selects(service, pod)]
+    selecting = [service for service in services or () if selects(service, pod)]
     gates = [gate.get("conditionType", "") for gate in spec.get("readinessGates") or ()]
     has_gke_groups = any(_GKE_GROUPS in (service["metadata"].get("annotations") or {}) for service in selecting)
     if _GKE_GATE in gates or has_gke_groups:
@@ -64,12 +65,6 @@ def _describe_service(service: Document, kind: str, workload: Document | None) -
             remedy += ", or give the rolling update `maxSurge: 1` and `maxUnavailable: 0`"
         problem = f"{name} uses only a client's own node, where the held pod can replace the only one"
         yield Remark(f"{_FAILS}: {problem}", remedy)
-
-
-def _selects(service: Document, pod: Document) -> bool:
-    """Unlike other selectors, a Service's empty one selects nothing."""
-    selector = service["spec"].get("selector")
-    return bool(selector) and labels.selects({"matchLabels": selector}, pod["metadata"].get("labels") or {})
 
 
 def _listens_on_node(spec: Document) -> bool:

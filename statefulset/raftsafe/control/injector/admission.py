@@ -10,6 +10,7 @@ https://kubernetes.io/docs/reference/access-authn-authz/extensible-admission-con
 
 import base64
 import dataclasses
+import itertools
 import json
 from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple
@@ -31,6 +32,7 @@ from raftsafe.control.injector.annotations import SKIPPED, STATUS, Options, PodD
 from raftsafe.control.injector.checks import warnings
 from raftsafe.control.injector.patch import InjectorSettings, Operation, patch, set_metadata
 from raftsafe.control.injector.replacement import rewrite
+from raftsafe.model.kube import services, short_verify
 from raftsafe.sidecar.wire import names
 
 API_VERSION: Final = "admission.k8s.io/v1"
@@ -46,6 +48,7 @@ fits.
 
 
 Policies = tuple[Mapping[str, Any], ...] | None
+"""A namespace's LimitRanges and ResourceQuotas, and its Services if the review needs them. None if they are unknown."""
 """The LimitRanges and ResourceQuotas of the pod's namespace, None if unknown."""
 DENIAL: Final = "raftsafe: "
 """Starts the message of a denial. `safe doctor` finds it in the API server's answer to a dry run."""
@@ -69,6 +72,21 @@ def policy_namespace(body: Mapping[str, Any]) -> str:
         return namespace if names.is_namespace(namespace) else ""
     except KeyError, TypeError, AttributeError:
         return ""
+
+
+def needs_services(body: Mapping[str, Any]) -> bool:
+    """Return whether the review is of a pod whose check has the number of a port that no container declares."""
+    try:
+        pod = body["request"]["object"]
+        form = short_verify.parse(pod["metadata"]["annotations"][short_verify.ANNOTATION].split()[0])
+        ports = (port for container in pod["spec"]["containers"] for port in container.get("ports") or ())
+        return form is not None and form.number not in (None, *(port["containerPort"] for port in ports))
+    except LookupError, TypeError, AttributeError, ValueError:
+        return False
+
+
+def _is_service(policy: Mapping[str, Any]) -> bool:
+    return policy.get("kind") == "Service"
 
 
 def _any_request(body: Mapping[str, Any]) -> dict[str, Any]:
@@ -203,7 +221,9 @@ def _patch_and_warnings(pod: pods.Pod, namespace: str, injector: InjectorSetting
     """Return the patch and the warnings, starting with those about missing files. Raises PodDenied."""
     annotations = pod["metadata"].get("annotations") or {}
     translated, vault_warnings = vault.translate(annotations, namespace, _first_user(pod), injector.vault_json)
-    options, merge_warnings = merge.merge_options(pod, annotations, translated, namespace)
+    service_ports = services.target_ports(filter(_is_service, policies or ()), pod)
+    policies = policies and tuple(itertools.filterfalse(_is_service, policies))
+    options, merge_warnings = merge.merge_options(pod, annotations, translated, namespace, service_ports)
     try:
         options, template_warnings = needs.add_rendered_secrets(options, namespace)
     except PodDenied:

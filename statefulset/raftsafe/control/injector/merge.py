@@ -7,7 +7,7 @@ Each of *Vault's files* is a rendered file. A secret's *own files* are those tha
 """
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Set
 from dataclasses import replace
 from typing import Final
 
@@ -35,10 +35,14 @@ _ORIGINS: Final = {**vault.EQUIVALENTS, "agent-pre-populate-only": "mode", "agen
 
 
 def merge_options(
-    pod: Pod, annotations: Mapping[str, str], translated: Mapping[str, str], namespace: str
+    pod: Pod,
+    annotations: Mapping[str, str],
+    translated: Mapping[str, str],
+    namespace: str,
+    service_ports: Set[int] = frozenset(),
 ) -> tuple[Options, list[str]]:
     """Return the pod's options and warnings. `translated` is the result of `vault.translate`. Raises PodDenied."""
-    check = verify.translate(pod, annotations)
+    check = verify.translate(pod, annotations, service_ports)
     options, warnings = _merge(pod, check.annotations, translated, namespace)
     return replace(options, environment={**options.environment, **check.environment}), [*warnings, *check.warnings]
 

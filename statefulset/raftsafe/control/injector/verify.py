@@ -3,8 +3,8 @@
 The result is the long form without `header=`, and a route (sidecar/settings/route.py) if the check needs one. The
 short form imitates a probe of the container that serves its port, because the application accepts that request.
 
-A chart gives its annotations to its workers too. So if a pod neither declares the port nor has a readiness probe on
-it, the check is *optional*: the sidecar asks only while the pod listens on that port.
+A chart gives its annotations to its workers too. So if a pod does not declare the port, and neither a readiness probe
+nor a Service uses it, the check is *optional*: the sidecar asks only while the pod listens on that port.
 
 A `header=` replaces the probe's header of that name. With `hostNetwork`, either form reaches whatever has the port on
 the Kubernetes node.
@@ -12,7 +12,7 @@ the Kubernetes node.
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Set
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -68,8 +68,8 @@ class _Probe(Part, frozen=True):
     tcp_socket: _TcpSocket | None = None
 
 
-def translate(pod: pods.Pod, annotations: Mapping[str, str]) -> Translation:
-    """Raises PodDenied."""
+def translate(pod: pods.Pod, annotations: Mapping[str, str], service_ports: Set[int] = frozenset()) -> Translation:
+    """`service_ports` are those to which a Service sends this pod requests. Raises PodDenied."""
     try:
         words, headers = routes.split_headers(annotations.get(ANNOTATION, "").split())
         rule = " ".join(words)
@@ -77,7 +77,7 @@ def translate(pod: pods.Pod, annotations: Mapping[str, str]) -> Translation:
     except ValueError as error:
         raise PodDenied(f"annotation {ANNOTATION}: {error}") from None
     if form is not None:
-        return _translate_short_form(pod, annotations, form, headers)
+        return _translate_short_form(pod, annotations, form, headers, service_ports)
     if words[:1] == [CONTAINER] and restart.is_job(pod["metadata"]):
         return Translation(_without_check(annotations))  # a Job tries no value, and may only share the annotation
     if words[:1] != ["http"]:
@@ -135,7 +135,7 @@ def _with_hold(pod: pods.Pod, rule: str) -> str:
 
 
 def _translate_short_form(
-    pod: pods.Pod, annotations: Mapping[str, str], form: ShortForm, given: tuple[Header, ...]
+    pod: pods.Pod, annotations: Mapping[str, str], form: ShortForm, given: tuple[Header, ...], service_ports: Set[int]
 ) -> Translation:
     applications = short_verify.applications(decode(pod))
     declaring = next((each for each in applications if each.port_number(form.port)), None)
@@ -150,10 +150,11 @@ def _translate_short_form(
         return Translation(_without_check(annotations), warnings=(warning,))
     searched = applications[:_MAX_SEARCHED_CONTAINERS]
     servers = [declaring] if declaring else [each for each in searched if _is_ready_by(pod, each, port)]
-    route = _route(pod, servers or searched, port, given, is_optional=not servers)
+    is_server = bool(servers) or port in service_ports
+    route = _route(pod, servers or searched, port, given, is_optional=not is_server)
     rule = form.long_form(port)
     # A hold makes each new pod of a worker wait for the port, and in a chart this pod is most likely one.
-    if servers or not any(annotations.get(key, "").strip() for key in _CHART_ANNOTATIONS):
+    if is_server or not any(annotations.get(key, "").strip() for key in _CHART_ANNOTATIONS):
         rule = _with_hold(pod, rule)
     return Translation({**annotations, ANNOTATION: rule}, {routes.VARIABLE: route})
 

@@ -1,6 +1,10 @@
-"""Reads the LimitRanges and ResourceQuotas that a new pod has to fit. A pod is injected even if that fails."""
+"""Reads the LimitRanges and ResourceQuotas that a new pod has to fit, and the Services that may select it.
+
+A pod is injected even if that fails.
+"""
 
 import asyncio
+import functools
 import logging
 import weakref
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -16,6 +20,8 @@ TIMEOUT_SECONDS: Final = 1.0
 """How long to wait for the policies. The API server waits twice as long for the webhook."""
 THREADS: Final = 4
 
+_Objects = tuple[MutableDocument, ...] | None
+
 log = logging.getLogger("safe-control.webhook")
 
 
@@ -27,29 +33,29 @@ class PolicyReader:
     def __init__(self, api: Api) -> None:
         self._api = api
         self._threads = ThreadPoolExecutor(THREADS, "policies")  # dedicated, so slow requests block nothing else
-        self._newest_read = weakref.WeakValueDictionary[str, Future[tuple[MutableDocument, ...] | None]]()
-        """By namespace."""
+        self._newest_read = weakref.WeakValueDictionary[tuple[str, bool], Future[_Objects]]()
+        """By namespace, and by whether it includes Services."""
 
-    async def __call__(self, namespace: str) -> tuple[MutableDocument, ...] | None:
-        """Return the namespace's LimitRanges and ResourceQuotas, or None if they cannot be read in time."""
-        reading = self._newest_read.get(namespace)
+    async def __call__(self, namespace: str, with_services: bool = False) -> _Objects:
+        """Return the namespace's policies, or None if they cannot be read in time."""
+        key = namespace, with_services
+        reading = self._newest_read.get(key)
         if reading is None or reading.running() or reading.done():
-            reading = self._newest_read[namespace] = self._threads.submit(self._read, namespace)
+            reading = self._newest_read[key] = self._threads.submit(self._read, *key)
         done, _ = await asyncio.wait([asyncio.wrap_future(reading)], timeout=TIMEOUT_SECONDS)
         if not done:
             _warn(namespace, "timeout")
             return None
         return done.pop().result()
 
-    def _read(self, namespace: str) -> tuple[MutableDocument, ...] | None:
+    def _read(self, namespace: str, with_services: bool) -> _Objects:
         # Version 0 is served from the API server's cache, without a request to etcd.
+        list_cached = functools.partial(self._api.items, resourceVersion="0")
         paths = kube_paths.LIMIT_RANGES.within(namespace), kube_paths.RESOURCE_QUOTAS.within(namespace)
         try:
-            return tuple(
-                pick(policy, ("spec", "status"))
-                for path in paths
-                for policy in self._api.items(path, resourceVersion="0")
-            )
+            policies = [pick(policy, ("spec", "status")) for path in paths for policy in list_cached(path)]
+            services = list_cached(kube_paths.SERVICES.within(namespace)) if with_services else ()
+            return (*policies, *({"kind": "Service", "spec": service["spec"]} for service in services))
         except (UnavailableError, ForbiddenError) as error:
             _warn(namespace, str(error))
             return None

@@ -24,6 +24,7 @@ from raftsafe.control.injector.admission import (
     Policies,
     deny_pod,
     disrupted_pod,
+    needs_services,
     policy_namespace,
     review,
     review_disruption,
@@ -56,7 +57,7 @@ DISRUPTION_THREADS: Final = 5
 log = logging.getLogger("safe-control.webhook")
 
 
-ReadPolicies = Callable[[str], Awaitable[Policies]]
+ReadPolicies = Callable[[str, bool], Awaitable[Policies]]
 _CreateBundle = Callable[[str], Awaitable[None]]
 FindObstacles = Callable[[str, bool], list[str]]
 """Takes a pod's name and whether it is being evicted, and describes why it may not be stopped yet. It may block."""
@@ -81,7 +82,7 @@ def application(
         body = await _read_object(request)
         if not read or not (pod_namespace := policy_namespace(body)):
             return body, None
-        policies = await read(pod_namespace)
+        policies = await read(pod_namespace, needs_services(body))
         _drop_if_given_up(request)
         return body, policies
 

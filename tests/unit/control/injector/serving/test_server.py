@@ -1,6 +1,7 @@
 """The webhook's connections, on loopback and in simulated time."""
 
 import asyncio
+import base64
 import contextlib
 import http.client
 import json
@@ -159,3 +160,29 @@ async def test_waiting_reviews_share_one_read_that_starts_after_they_arrive(monk
     released.set()
     assert await asyncio.gather(early, *late) == [(), *[(limit_range,)] * 19, ()]
     assert len(listed) == 3
+
+
+@pytest.mark.parametrize(
+    ("selector", "port", "is_held"),
+    [
+        ({"app": "web"}, {"port": 80, "targetPort": 8080}, True),
+        ({"app": "web"}, {"port": 8080}, True),
+        ({"app": "web"}, {"port": 8080, "targetPort": 9090}, False),
+        ({"app": "other"}, {"port": 8080}, False),
+        (None, {"port": 8080}, False),
+    ],
+)
+async def test_a_pod_without_ports_is_held_if_a_service_sends_it_requests_on_the_checks_port(selector, port, is_held):
+    def items(path, **_):
+        return [{"spec": {"selector": selector, "ports": [port]}}] if path.endswith("/services") else []
+
+    annotations = {"raftsafe.io/verify": ":8080/checkout", "raftsafe.io/replace-secrets": "db"}
+    web = {"name": "web", "image": "web:1", "command": ["web"], "envFrom": [{"secretRef": {"name": "db"}}]}
+    asked = pod(annotations, containers=[web])
+    asked["metadata"]["labels"] = {"app": "web"}
+    request = {"uid": "u", "kind": {"kind": "Pod"}, "operation": "CREATE", "namespace": "shop", "object": asked}
+    read = policies.PolicyReader(SimpleNamespace(items=items))
+    async with TestClient(TestServer(application(INJECTOR, "raftsafe", lambda: True, read))) as client:
+        answer = await client.post("/mutate", json={"apiVersion": "admission.k8s.io/v1", "request": request})
+        patch = base64.b64decode((await answer.json())["response"]["patch"])
+    assert (b"SAFE_HOLD" in patch) == is_held
