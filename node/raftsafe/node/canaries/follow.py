@@ -104,7 +104,9 @@ def _without_unusable_pod(participant: Participant, workload: Workload, look: Lo
     """Give up a first pod that is gone, has started without the version, or is not of the latest release."""
     pod = workload.find(participant.pod, participant.uid)
     wanted = replace(participant, step=Step.WANTED, since_ms=look.wall_ms, obstacle=None)
-    if participant.restarts and _has_later_release(participant, workload, pod):
+    # A rolling update keeps a healthy first pod longest, so a further one would be the second with a late failure.
+    is_serving = pod is not None and participant.is_healthy
+    if participant.restarts and not is_serving and _has_later_release(participant, workload, pod):
         return replace(wanted, pod="", uid="", old=_with(participant.old, [participant.revision], workload))
     if pod is None and participant.step is Step.PASSED:
         return participant  # its proof stands

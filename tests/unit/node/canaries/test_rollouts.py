@@ -182,3 +182,13 @@ def test_a_promotion_invents_no_proof(is_released):
     cluster.until(lambda: cluster.plan().released_ms if is_released else cluster.seconds > 30)
     cluster.promote()
     assert cluster.outcome() == ("passed" if is_released else "untried")
+
+
+def test_a_release_during_the_watch_gives_a_late_failure_no_second_pod():
+    cluster = Cluster()
+    web = cluster.add(replicas=4, check="key")
+    cluster.put(LATE)
+    cluster.run(24)
+    web.deploy()
+    assert cluster.finish() == "undone"
+    assert len(web.reached(LATE)) == 1
