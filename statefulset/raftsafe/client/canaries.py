@@ -97,7 +97,7 @@ def describe_policy(secret: Secret) -> str:
         return "go to all pods untried, because of always-canary: no"
     if secret.verified:
         return "are tried in a canary, because a workload has raftsafe.io/verify"
-    return "go to all pods untried, because no workload of its namespace has raftsafe.io/verify"
+    return "go to all pods untried, because no workload of its namespace checks it with raftsafe.io/verify"
 
 
 def describe_undone(version: int, why: str) -> str:

@@ -39,16 +39,16 @@ def command(safe, server, monkeypatch, capsys, tmp_path):
     ],
 )
 def test_write_of_a_mismatched_pair_prints_a_warning(command, line):
-    assert f"warning: shop/tls: {WHY}" in command(line)
+    assert f"warning: shop/tls: {WHY}" in command(line, code=int(line == "apply -f secrets.yaml"))
 
 
 def test_rollout_status_fails_with_the_reason_after_a_mismatched_canary(command):
-    output = command("put shop/tls --from-file tls.crt=two.crt --from-file tls.key=one.key --canary")
+    output = command("put shop/tls --from-file tls.crt=two.crt --from-file tls.key=one.key --canary", code=1)
     assert "version 2 was stored and undone by version 3" in output and "no running pod uses" not in output
     assert WHY in command("rollout status shop/tls", code=1)
 
 
 def test_apply_shows_an_undone_write_as_undone(command):
-    output = command("apply -f secrets.yaml")
+    output = command("apply -f secrets.yaml", code=1)
     assert ["shop/tls", "2", "undone"] in [line.split() for line in output.splitlines()]
     assert "the previous value, as version 3" in output

@@ -41,6 +41,7 @@ def test_describe_shows_all_metadata():
         "created": "1970-01-01T00:00:00Z",
         "updated": "1970-01-01T00:00:01Z",
         "valid": "always",
+        "new values": "go to all pods untried, because no workload of its namespace checks it with raftsafe.io/verify",
     }
 
 

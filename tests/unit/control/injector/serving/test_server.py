@@ -102,7 +102,7 @@ def test_no_work_is_done_for_a_review_that_the_api_server_gave_up(path, clean_cl
     authority.issue_cert("127.0.0.1").configure_cert(served)
     authority.configure_trust(asked)
 
-    async def read(namespace):
+    async def read(namespace, with_services):
         reads.append(namespace)
 
     def post(connection, namespace):
