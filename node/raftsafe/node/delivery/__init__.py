@@ -5,6 +5,7 @@ hub.py        decides what to send, without I/O; hub_runner.py runs it on the ev
 offers.py     offers one secret to one stream; subscriber_sync.py brings a whole stream up to date
 policy.py     decides access; explain.py puts its decision into words, and trail.py audits deliveries
 first_set.py  keeps a new pod from starting with an outdated secret; canary_gate.py lets it wait for a canary
+pending_specs.py  lets a new pod wait for a SafeSecret that safe-control has not written yet
 trials.py     decides which of a pod's versions are on trial, for `hold=yes`
 verifiers.py  knows which secrets the sidecars with a check use
 reused.py     finds the values that differ from the store's under the same version, after restored volumes

@@ -37,7 +37,7 @@ class _SafeSecret(msgspec.Struct):
 
 def _is_declared(record: Record) -> bool:
     """The newest version may be the store's own, as after an undo."""
-    return any(version.author == authors.SAFESECRET for version in (record, *record.history))
+    return any(version.author == authors.SAFESECRET for version in (record.content(), *record.history))
 
 
 class PendingSpecs:

@@ -235,8 +235,13 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         held=report.held,
         held_version=report.held_for.get(newest.name, 0) if report.held else 0,
         verified=report.verified.get(newest.name) == newest.version,
-        is_checking=(receipt.verifies and not pinned and 0 < (report.told or 0) < receipt.index) or UNSET,
+        is_checking=_is_checking(receipt, report, pinned=pinned) or UNSET,
     )
+
+
+def _is_checking(receipt: Receipt, report: m.Report, *, pinned: bool) -> bool:
+    """Return whether the pod's files have changed since its check last passed, and it has no new result yet."""
+    return receipt.verifies and not pinned and 0 < (report.told or 0) < receipt.index
 
 
 def _health(

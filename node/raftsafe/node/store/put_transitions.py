@@ -31,9 +31,7 @@ from raftsafe.node.store.verdict import Undone, Untried
 
 
 def record_after_put(state: View, command: c.Put, index: int, limits: Limits) -> Record:
-    """Return the record with the new version. Raises Rejected.
-
-    A put without attributes is the common case, and skips the steps that concern them."""
+    """Return the record with the new version. Raises Rejected."""
     old = state.get(command.name)
     level = state.level
     if command.if_version is not None:
@@ -41,15 +39,8 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
     if old is None:
         _check_room_for_secret(state, limits)
     grants = _grants(old, command, limits)
-    attributes = command.attributes
-    rotation = None
+    attributes, rotation = _stored_settings(old, command, level)
     canary = None
-    if attributes is not NONE:
-        attributes, rotation = _settings(old, command, level)
-    if old is not None and old.attributes is not NONE:
-        attributes = _with_inherited(old, command, attributes, level)
-    if attributes is not NONE:
-        attributes = canary_requirement.as_stored(attributes, level)
     # A new secret gets no canary, because it has no version that the other pods could keep.
     if command.canary and old is not None:
         old = _without_replaced_canary(old, command, attributes, index, limits, level)
@@ -87,6 +78,19 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
         verdict=_waiver(command, level, skips_canary=skips_canary),
         verified=verified,
     )
+
+
+def _stored_settings(old: Record | None, command: c.Put, level: int) -> tuple[Attributes, Rotation | None]:
+    """A put without attributes is the common case, and skips the steps that concern them."""
+    attributes = command.attributes
+    rotation = None
+    if attributes is not NONE:
+        attributes, rotation = _settings(old, command, level)
+    if old is not None and old.attributes is not NONE:
+        attributes = _with_inherited(old, command, attributes, level)
+    if attributes is not NONE:
+        attributes = canary_requirement.as_stored(attributes, level)
+    return attributes, rotation
 
 
 def check_grant_count(name: str, count: int, before: int, limits: Limits) -> None:

@@ -99,6 +99,12 @@ class VersionUsage:
         )
 
 
+def _checked(rollout: Rollout) -> dict[str, str]:
+    """Return the evidence of the workloads whose check has passed in the canary."""
+    proofs = rollout.verdict.proofs if rollout.verdict is not None else ()
+    return {proof.workload: proof.evidence for proof in proofs if proof.evidence == Evidence.CHECK}
+
+
 def usage_of(
     rollout: Rollout,
     receipts: Sequence[Sidecar] | None,
@@ -125,9 +131,9 @@ def usage_of(
     _record_applications(result, updated, by_pod, listed)
     result.slowly_probed = _slowly_probed(updated, listed, rollout)
     result.unproved = canaries.describe_skipped(rollout.skipped) + _describe_init_workloads(listed, rollout)
-    proofs = rollout.verdict.proofs if rollout.verdict is not None else ()
-    checked = {proof.workload: Evidence.CHECK for proof in proofs if proof.evidence == Evidence.CHECK}
-    result.unproved += evidence.describe_unproved(result.evidence | checked, rollout, consumers or Consumers())
+    result.unproved += evidence.describe_unproved(
+        result.evidence | _checked(rollout), rollout, consumers or Consumers()
+    )
     for pod in rollout.init_pods:
         if (pod.version or 0) < rollout.version:
             result.unknown.append(_describe_init_pod(pod))
