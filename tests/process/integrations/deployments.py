@@ -64,10 +64,13 @@ def register_pod(plane, name, account, env, namespace="pods"):
     inside = f"/api/v1/namespaces/{namespace}"
     plane.token(namespace, account)
     variables = [{"name": key, "value": value} for key, value in env.items()]
-    containers = [{"name": "sidecar", "image": "sidecar", "env": variables}]
+    containers = [{"name": "sidecar", "image": "sidecar", "env": variables}, {"name": "app", "image": "app"}]
     spec = {"serviceAccountName": account, "nodeName": "local", "containers": containers}
     pod = plane.create(f"{inside}/pods", metadata={"name": name}, spec=spec)
-    pod["status"] = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+    running = {"ready": True, "restartCount": 0, "image": "", "imageID": "", "state": {"running": {}}}
+    statuses = [running | {"name": container["name"]} for container in containers]
+    ready = {"type": "Ready", "status": "True"}
+    pod["status"] = {"phase": "Running", "conditions": [ready], "containerStatuses": statuses}
     assert plane.http.put(f"{inside}/pods/{name}/status", json=pod).is_success
     bound = {"audiences": [installation.DELIVERY_AUDIENCE], "boundObjectRef": {"kind": "Pod", "name": name}}
     return plane.create(f"{inside}/serviceaccounts/{account}/token", spec=bound)["status"]["token"]
