@@ -79,9 +79,9 @@ class Environment:
         for secret in (self.secret, *self.other_secrets):
             self.store.safe("purge", secret, "--yes")
 
-    def kubectl(self, *arguments: str) -> str:
+    def kubectl(self, *arguments: str, stdin: str = "") -> str:
         """Run kubectl as the cluster's admin. What the team does goes through `ci`."""
-        return self.store.lab.kubectl("-n", self.namespace, *arguments)
+        return self.store.lab.kubectl("-n", self.namespace, *arguments, stdin=stdin)
 
     def address(self) -> str:
         """Return the IP address of the Service `web`."""

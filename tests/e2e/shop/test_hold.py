@@ -151,12 +151,16 @@ def test_workers_scale_while_the_provider_is_down(shop: Shop):
     release.install()
     key = release.right_key()
 
+    def callers_in_scale_up() -> set[str]:
+        earlier = len(release.calls_with(release.key))
+        release.scale_up("worker")
+        return {call.workload for call in release.calls_with(release.key)[earlier:]}
+
     with shop.provider.down(), release.measured("two scale-ups, and a key between them"):
-        release.scale_up("worker")
-        assert_undone(release.put(key))
+        assert "check" not in callers_in_scale_up()
+        assert_undone(release.put(key))  # its pod can repeat the test with the previous key until it is replaced
         release.wait_until_all_have(release.key)
-        release.scale_up("worker")
+        assert "check" not in callers_in_scale_up()
 
     assert not release.reach(key)
     assert {call.workload for call in release.calls_with(key)} == {"check"}
-    assert {call.workload for call in release.calls_with(release.key)} == {"worker"}
