@@ -5,6 +5,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from raftsafe.model.canaries import Evidence, Waiver
+from raftsafe.model.kube import rolling_update
+from raftsafe.node.canaries.follow import WITNESS_SECONDS
 from raftsafe.node.canaries.order import TOGETHER_MS
 from raftsafe.node.store.verdict import Passed, Undone, Untried
 
@@ -271,10 +273,12 @@ class Oracles:
             return
         seconds = write.ended_at - write.at - TURN_SECONDS * any(app.namespace == "guest" for app in site.apps)
         # A plain restart starts several pods at once, and so does not pay for the start of a first one. Neither
-        # does it replace a single pod beforehand.
-        is_deployment = self.web.kind == "Deployment"
-        if self.web.spec.get("strategy") or (self.web.replicas >= 4 if is_deployment else self.web.replicas == 2):
+        # does it stop and start a single pod beforehand.
+        update = rolling_update.first_step(self.web.kind, self.web.document())
+        if update.started > 1 or update.spares_no_pod:
             seconds -= self.web.template.start_seconds
+        if update.spares_no_pod:
+            seconds -= WITNESS_SECONDS + self.web.grace_seconds
         # In a plain restart, an init container skips its test.
         tested = (app for app in site.apps if app.template.container_seconds)
         seconds -= sum(app.replicas * (app.template.container_seconds + STEP_SECONDS) for app in tested)

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from raftsafe.model.attributes import Attributes
 from raftsafe.node.store import canary_requirement, canary_transitions, records
 from raftsafe.node.store.canary import Canary
+from raftsafe.node.store.records import Record
 from raftsafe.node.store.rules import TABLE, Action, Fate, Phase, Row
 
 from .search import ADVANCE, BACKUP, CONFIRM, MARK, STATES, STEP, Findings, search
@@ -129,6 +130,7 @@ async def test_search_reports_a_history_that_drops_verdicts(monkeypatch):
 
 async def test_search_reports_a_rotation_that_skips_a_required_canary(monkeypatch):
     monkeypatch.setattr(Attributes, "tries_rotations", False)
+    monkeypatch.setattr(Record, "requires_canary", lambda *_: False)
     findings = await search("always-canary, with a schedule", depth=1)
     assert "a new value skips the canary that its secret requires" in findings.shortest
 
