@@ -60,6 +60,7 @@ class Gap(enum.StrEnum):
     NO_SIDECAR = enum.auto()
     UNNAMED = enum.auto()
     FILE_ONLY = enum.auto()
+    WRONG_PORT = enum.auto()
     # An obstacle keeps it from getting a first pod.
     NO_WORKLOAD = enum.auto()
     RESTARTS_OFF = enum.auto()

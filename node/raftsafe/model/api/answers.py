@@ -56,6 +56,7 @@ NoCanary = Annotated[bool, doc("Only if it is `untried` because it was written w
 GAPS: Final = {
     Gap.JOB: "is not waited for, because its pods run to completion",
     Gap.NO_RESTART: "reads it only at startup, and lacks `raftsafe.io/notify: restart`",
+    Gap.WRONG_PORT: "has a check on a port that it is not known to serve, and no other workload has a check",
     Gap.NO_SIDECAR: "has only an init container",
     Gap.UNNAMED: "does not name the secret, and was not waited for",
     Gap.FILE_ONLY: "only gets the file, and nothing shows that it reads the file again",

@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from raftsafe.model.canaries import Cause, Evidence, Gap, Step, Way
+from raftsafe.model.canaries import Cause, Gap, Step, Way
 from raftsafe.node.canaries import conclude, follow, judge, order, release
 from raftsafe.node.canaries.look import Look, Workload
 from raftsafe.node.store.plan import MAX_LISTED, MAX_PARTICIPANTS, Participant, Plan
@@ -110,7 +110,7 @@ def _turn(workload: Workload) -> int:
     """A held pod fails no request. Another team's check may not use the secret, so it comes after the owner's."""
     if workload.way is Way.HOLD:
         return 2 if workload.is_foreign else 1
-    if workload.evidence is Evidence.CHECK:
+    if workload.is_checked:
         return 4 if workload.is_foreign else 3
     return 5
 

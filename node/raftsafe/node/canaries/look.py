@@ -5,7 +5,7 @@ A pod is *old* if it runs with the settled version. It *awaits files* if its app
 
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Final
 
@@ -219,7 +219,24 @@ def survey(
         if (changes.reach(reading) or may_read_soon) and _uses(record, pods[-1]):
             workloads[name] = _describe(record, name, pods, listing, is_reader=changes.are_tried_by(reading))
             readings.add(reading)
+    if not any(each.is_checked and not each.is_foreign for each in workloads.values()):
+        workloads |= {name: _with_wrong_port(each) for name, each in workloads.items() if _may_have_wrong_port(each)}
     return workloads, by_user.unread(readings)
+
+
+def _may_have_wrong_port(workload: Workload) -> bool:
+    """Return whether a workload has probes, like a server, and a check that may never ask anything.
+
+    Beside a workload with a check, it is a worker that shares that annotation.
+    """
+    if workload.way is Way.NONE or workload.is_foreign:
+        return False
+    return workload.newest.spec.has_optional_check and workload.newest.spec.has_probe
+
+
+def _with_wrong_port(workload: Workload) -> Workload:
+    """Its probes must not stand in for the check that its team relies on, so the version waits."""
+    return replace(workload, way=Way.NONE, inability=Gap.WRONG_PORT, evidence=Evidence.NONE, is_checked=True)
 
 
 def _awaits_release(name: str, document: Document | None) -> bool:

@@ -14,6 +14,7 @@ VERIFY: Final = '`raftsafe.io/verify: ":PORT/PATH"`'
 REMEDIES: Final[dict[str, str]] = {
     Gap.JOB: "keep the old value valid until its next run has succeeded",
     Gap.NO_RESTART: f"add {RESTART} to its pod template or, if that has only `raftsafe.io/verify`, restart it once",
+    Gap.WRONG_PORT: "write a port of the container's `ports` in `raftsafe.io/verify` or, for a worker, `none`",
     Gap.NO_SIDECAR: f"remove `raftsafe.io/mode: init`, and add {RESTART}",
     Gap.UNNAMED: "if it reads the secret, list that in `raftsafe.io/secrets`",
     Gap.FILE_ONLY: f"add {RESTART} or, if it rereads the file, {VERIFY}",
