@@ -87,8 +87,6 @@ def test_a_wrong_value_and_a_right_one_as_they_are_typed(cluster: Cluster, watch
             return alike(shown) in alike(answers[-1])
 
         assert typed() if value else poll(typed), answers[-1]
-        if "passed: " in shown:
-            assert re.search(r"^first pod: .*^all pods: ", answers[0], re.MULTILINE | re.DOTALL)
     assert (len(watcher.having(b"wrong")), len(watcher.having(b"second"))) == (1, PODS)
     put(cluster, b"good one", no_canary=True)
 

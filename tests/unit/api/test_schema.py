@@ -67,6 +67,7 @@ BEYOND = (
     "has no generated field",
     "for overlap",
     "force and now",
+    "canary and no_canary",
     "promote cannot be combined",
     "resume cannot be combined",
     "only a canary can be paused",

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from raftsafe.model.api.answers_changes import CANARY_ADDED, AppliedSecret, ContentWarning, Written
 from raftsafe.model.api.requests import Declared, Patch, Put
+from raftsafe.model.attributes import KEPT
 from raftsafe.model.errors import Rejected
 from raftsafe.model.levels import Level
 from raftsafe.node.store import commands
@@ -21,7 +22,8 @@ def lacks_canary(record: Record | None, body: Write, wall_ms: int) -> bool:
     """Return whether a new version needs a canary that its request has not asked for. A first one needs none."""
     if record is None or body.canary or _skips_canary(body):
         return False
-    return record.requires_canary(wall_ms, body)
+    # The request has plaintext, which the store's modules never get.
+    return record.requires_canary(wall_ms, replace(KEPT, always_canary=body.always_canary))
 
 
 def _skips_canary(body: Write) -> bool:

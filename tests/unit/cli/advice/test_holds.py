@@ -36,7 +36,7 @@ def test_a_safesecret_names_a_workload_whose_hold_keeps_no_old_pod(kubernetes, a
         reconciler.reconcile(NAME)  # writes the value
         reconciler.reconcile(NAME)  # follows its canary
     (stored,) = api.cluster.list("raftsafe.io", "safesecrets", "payments")
-    assert "its update stops all its pods" in reconcile.ready_condition(stored["status"])["message"]
+    assert "its update stops its only pod" in reconcile.ready_condition(stored["status"])["message"]
 
 
 def version_of_cache(node):

@@ -151,7 +151,9 @@ def test_a_canary_that_starts_later_is_not_waited_for(safe, canary):
     assert "2099-01-01" in done.error.splitlines()[-1]
 
 
-def test_an_interrupt_leaves_the_canary_running(safe, canary):
+def test_an_interrupt_leaves_the_canary_running(safe, canary, request):
+    inherited = signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background job ignores it
+    request.addfinalizer(lambda: signal.signal(signal.SIGINT, inherited))
     canary.steps += [lambda: signal.raise_signal(signal.SIGINT)]
     done = safe("put", NAME, stdin=b"new")
     assert done.code == 130
