@@ -46,7 +46,7 @@ def with_old_pods_observed(participant: Participant, workload: Workload, look: L
     since_ms = (participant.failing_since_ms or look.wall_ms) if serves_nobody else 0
     # A failing check may be the only one that uses the secret, as after a revocation. So the owner's check is
     # overruled only if the application runs well without the check's port, like a worker with a server's annotations.
-    lacks_server = witness is not None and witness.status.ready and Fact.NO_SERVER in witness.sidecar.facts
+    lacks_server = witness is not None and witness.status.passes_own_probes and Fact.NO_SERVER in witness.sidecar.facts
     can_tell = participant.is_required and not lacks_server
     return replace(participant, is_failing=serves_nobody and not can_tell, failing_since_ms=since_ms)
 
