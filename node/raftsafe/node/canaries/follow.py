@@ -77,8 +77,12 @@ def _speaks_for_settled_version(participant: Participant, pod: Pod, look: Look) 
     # The pod that was lent may have been the only healthy one.
     if participant.pod and pod.spec.uid in participant.ailing:
         return False
+    return not _is_still_starting(pod, look)
+
+
+def _is_still_starting(pod: Pod, look: Look) -> bool:
     is_young = look.wall_ms < max(pod.spec.created_ms, pod.status.running_since_ms) + 1000 * GRACE_SECONDS
-    return not (pod.status.is_starting and is_young)
+    return pod.status.is_starting and is_young
 
 
 def with_first_pod(participant: Participant, workload: Workload, look: Look, preferred: Iterable[str]) -> Participant:
@@ -105,8 +109,9 @@ def _without_unusable_pod(participant: Participant, workload: Workload, look: Lo
     pod = workload.find(participant.pod, participant.uid)
     wanted = replace(participant, step=Step.WANTED, since_ms=look.wall_ms, obstacle=None)
     # A rolling update keeps a healthy first pod longest, so a further one would be the second with a late failure.
-    is_serving = pod is not None and participant.is_healthy
-    if participant.restarts and not is_serving and _has_later_release(participant, workload, pod):
+    # Partners must move on together, because each keeps the other's further pod waiting.
+    keeps_pod = pod is not None and participant.is_healthy and not look.partners
+    if participant.restarts and not keeps_pod and _has_later_release(participant, workload, pod):
         return replace(wanted, pod="", uid="", old=_with(participant.old, [participant.revision], workload))
     if pod is None and participant.step is Step.PASSED:
         return participant  # its proof stands
@@ -188,7 +193,8 @@ def _awaiting_restart(participant: Participant, workload: Workload, look: Look) 
     is_futile = participant.obstacle is Gap.NO_POD and not participant.restart_generation
     replaced_uid = _pod_to_replace(participant, workload)
     is_coming = bool(_fresh(participant, workload.listed)) or (bool(replaced_uid) and _awaits_successor(workload))
-    if obstacle is None and not (is_futile or is_coming or _awaits_witness(participant, workload, look)):
+    is_early = _awaits_witness(participant, workload, look) or _is_between_pods(workload, look)
+    if obstacle is None and not (is_futile or is_coming or is_early):
         generation = current_generation(workload)
     blocking = _blocking_pod(workload) if has_waited(participant, GRACE_SECONDS, look) else ""
     if obstacle is None and blocking:
@@ -203,6 +209,13 @@ def _pod_to_replace(participant: Participant, workload: Workload) -> str:
         return ""
     newest_first = reversed(workload.pods)
     return min(newest_first, key=lambda pod: pod.status.ready).spec.uid
+
+
+def _is_between_pods(workload: Workload, look: Look) -> bool:
+    """A StatefulSet with parallel pods would stop its last pod for a restart, although another is still away."""
+    if workload.document is None or workload.document["spec"].get("podManagementPolicy") != "Parallel":
+        return False
+    return any(pod.status.leaving or _is_still_starting(pod, look) for pod in workload.listed)
 
 
 def _awaits_successor(workload: Workload) -> bool:

@@ -114,3 +114,16 @@ def test_a_put_right_after_an_undo_is_tried_in_one_pod(shape, replicas, grace_se
     if value == LATE:
         assert len(web.reached(LATE)) == len(jobs.reached(LATE)) == 1
     assert web.fewest_ready >= web.least_available - (value == LATE)
+
+
+def test_partners_share_the_first_pod_although_one_has_a_healthy_pod_already():
+    cluster = Cluster()
+    both = {"secrets": (NAME, OTHER)}
+    web = cluster.add(check="key", start_seconds=2, **both)
+    cluster.add("jobs", 1, **both)
+    cluster.put(RIGHT)
+    web.deploy()
+    cluster.run(10)
+    cluster.put(RIGHT, OTHER)
+    assert (cluster.finish(), cluster.finish(OTHER)) == ("passed", "passed")
+    assert cluster.seconds <= 200
