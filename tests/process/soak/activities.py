@@ -33,6 +33,8 @@ class Writes:
         self._cluster, self._client = cluster, cluster.client(PATIENCE_SECONDS)
         self._writer = writer.Writer(lambda: self._client, (WRITTEN,), 0, 0)
         self._writer.put(WRITTEN)
+        # The pods with a check get this secret too, and each write must reach all pods at once.
+        self._client.send(routes.PATCH_SECRET, WRITTEN.name, requests.Patch(always_canary=False))
         self._mounts: dict[str, reader.Mount] = {}
 
     def __call__(self, _: int) -> Events:

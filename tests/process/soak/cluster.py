@@ -82,8 +82,7 @@ class SoakCluster(DevCluster):
     def add_checked_workload(self, name: str) -> Workload:
         """Add a pod with a health check, which fails while its secret of the same name is bad."""
         url = f"http://127.0.0.1:{self._applications.server_port}/{name}"
-        verify = f"http GET {url} within=5 timeout=30 watch=5"
-        return self.add_workload(name, settings={"SAFE_SECRETS": f"{NAMESPACE}/{name}", "SAFE_VERIFY": verify})
+        return self.add_workload(name, settings={"SAFE_VERIFY": f"http GET {url} within=5 timeout=30 watch=5"})
 
     def _program(self, name: str, argv: tuple[str, ...], env: dict[str, str], cwd: Path) -> Program:
         path = os.pathsep.join(filter(None, (str(PROBE), os.environ.get("PYTHONPATH"))))
