@@ -28,12 +28,12 @@ class WatchedFile:
 
 
 class Opens:
-    """Watches files from before an application can see them. Set it as `tree.observer`. Raises OSError."""
+    """Watches files from before an application can see them. Set it as `tree.observer`."""
 
     def __init__(self) -> None:
         self._descriptor = _libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
-        if self._descriptor < 0:
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        self.is_blind = self._descriptor < 0
+        """The kernel had no inotify instance or watch left, so an application may have opened files unseen."""
         self._files: dict[int, WatchedFile] = {}
         """By inode."""
 
@@ -45,6 +45,7 @@ class Opens:
         watch = _libc.inotify_add_watch(self._descriptor, os.fsencode(path), ctypes.c_uint32(IN_OPEN | IN_ONESHOT))
         if watch < 0:
             self._files.pop(inode, None)
+            self.is_blind = True
             return
         # Callers keep the record, so it stays the same object when the sidecar's own read has ended the watch.
         file = self._files.setdefault(inode, WatchedFile())
@@ -76,7 +77,7 @@ class Opens:
 
     def _opened_watches(self) -> Iterator[int]:
         with contextlib.suppress(BlockingIOError):
-            while True:
+            while self._descriptor >= 0:
                 words = memoryview(os.read(self._descriptor, 4096)).cast("i")
                 events = zip(words[::EVENT_WORDS], words[1::EVENT_WORDS], strict=True)
                 yield from (watch for watch, mask in events if mask & IN_OPEN)

@@ -15,7 +15,6 @@ from raftsafe.sidecar.files import tree
 from raftsafe.sidecar.files.generations import Generations
 from raftsafe.sidecar.files.inventory import FilesUpdate
 from raftsafe.sidecar.files.opens import Opens, WatchedFile
-from raftsafe.sidecar.log import log
 from raftsafe.sidecar.settings import render_rules, replacement
 from raftsafe.sidecar.settings.environment import Settings
 from raftsafe.sidecar.wire import names
@@ -25,13 +24,9 @@ STATE: Final = "..rereads.json"
 """Keeps what is known across a restart of the sidecar: paths and names, but no values."""
 
 
-def start(settings: Settings, files: Generations) -> Rereads | None:
-    """Begin to watch the files that are written from now on. Return None if the kernel does not allow that."""
-    try:
-        tree.observer = opens = Opens()
-    except OSError as error:
-        log(f"warning: verify cannot tell whether the application rereads its files: inotify: {error.strerror}")
-        return None
+def start(settings: Settings, files: Generations) -> Rereads:
+    """Begin to watch the files that are written from now on."""
+    tree.observer = opens = Opens()
     return Rereads(settings, files, opens)
 
 
@@ -75,6 +70,12 @@ class Rereads:
 
     def problem(self) -> str:
         """Return why a successful health check says nothing about a version on trial, or ""."""
+        if self._trials and self._opens.is_blind:
+            return (
+                f"the sidecar cannot tell whether the application has read the new value of {min(self._trials)}, "
+                f"because inotify is at its limit{NotifyWords.REMEDY}set `raftsafe.io/notify` to restart or, if it "
+                "rereads its files, to none"
+            )
         self._opens.update()
         self._note_opened()
         self._save()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftsafe.sidecar.files import rereads, tree
+from raftsafe.sidecar.files import opens, rereads, tree
 from raftsafe.sidecar.files.generations import Generations
 from raftsafe.sidecar.files.inventory import FilesUpdate
 from raftsafe.sidecar.files.mounted import MountedDirectories
@@ -90,3 +90,13 @@ def test_restarted_sidecar_remembers_the_files_in_use(pod):
     pod.start_sidecar()
     pod.put(b"new")
     assert NAME in pod.rereads.problem()
+
+
+@pytest.mark.parametrize("call", ["inotify_init1", "inotify_add_watch"])
+def test_no_value_passes_on_trial_if_the_kernel_watches_no_file(tmp_path, monkeypatch, call):
+    monkeypatch.setattr(opens._libc, call, lambda *_: -1)
+    monkeypatch.setattr(tree, "observer", None)
+    pod = Pod(tmp_path, "plain")
+    assert pod.rereads.problem() == ""
+    pod.put(b"new")
+    assert "inotify" in pod.rereads.problem()
