@@ -3,10 +3,21 @@
 from collections.abc import Iterable, Sequence
 
 
-def cover(grants: Iterable[str], workload: str) -> bool:
-    """Return whether one of the grants matches `namespace/serviceaccount`, by name or by a wildcard."""
+def matching(workload: str) -> set[str]:
+    """Return every possible grant that matches `namespace/serviceaccount`, by name or by a wildcard."""
     namespace, _, account = workload.partition("/")
-    return not {workload, f"{namespace}/*", f"*/{account}", "*/*"}.isdisjoint(grants)
+    return {workload, f"{namespace}/*", f"*/{account}", "*/*"}
+
+
+def cover(grants: Iterable[str], workload: str) -> bool:
+    """Return whether one of the grants matches the workload. Only a set of grants is not searched one by one."""
+    return not matching(workload).isdisjoint(grants)
+
+
+def uncovered(grants: Iterable[str], workloads: Iterable[str]) -> list[str]:
+    """Return the workloads that none of the grants matches, in linear time."""
+    granted = frozenset(grants)
+    return [workload for workload in workloads if not cover(granted, workload)]
 
 
 def accounts_beside(grants: Iterable[str], workload: str, applier: object) -> list[str]:

@@ -1,6 +1,6 @@
 """Helpers that several commands use to read and show the answers of the admin API."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
@@ -74,12 +74,3 @@ def read_before_change(client: Client, name: str) -> Secret:
         if error.code == "no_quorum":  # the node's own hint is meant for reads
             error.hint = NO_QUORUM_HINT
         raise
-
-
-def grant_matches(grant: str, workload: str) -> bool:
-    """Return whether a grant matches a workload. Both are NAMESPACE/SERVICEACCOUNT, and `*` in a grant matches any."""
-    return all(granted in ("*", actual) for granted, actual in zip(grant.split("/"), workload.split("/"), strict=True))
-
-
-def is_granted(grants: Sequence[str], workload: str) -> bool:
-    return any(grant_matches(grant, workload) for grant in grants)

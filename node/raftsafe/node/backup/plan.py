@@ -20,6 +20,7 @@ from raftsafe.model import quota
 from raftsafe.model.api.answers_cluster import ACTIONS, Action, RestoreChange
 from raftsafe.model.attributes import NONE, Attributes
 from raftsafe.model.errors import Rejected
+from raftsafe.model.grants import uncovered
 from raftsafe.node.backup.entry import BackupEntry, settled_version
 from raftsafe.node.store.records import DELETED, SUPERSEDED, Access, Record
 from raftsafe.sidecar.wire import names
@@ -319,7 +320,7 @@ def _merged_access(stored: Record, saved: Access, other_value: bool) -> Access:
 
     The backup's window is added too, if the value is the same and the store's secret has no window.
     """
-    returning = (grant for grant in saved.grants if not any(_covers(revoked, grant) for revoked in stored.revoked))
+    returning = uncovered(stored.revoked, saved.grants)
     grants = tuple(sorted({*stored.grants, *returning}))
     if other_value or stored.attributes.window != NONE.window:
         return Access(grants, stored.attributes)
@@ -334,11 +335,6 @@ def _with_safeguards(access: Access, saved: Access) -> Access:
     if access.attributes.applier or not saved.attributes.applier:
         return access
     return Access(access.grants, Attributes(applier=saved.attributes.applier).over(access.attributes))
-
-
-def _covers(pattern: str, grant: str) -> bool:
-    """Return whether `pattern` matches every workload that `grant` matches."""
-    return all(wide in ("*", part) for wide, part in zip(pattern.split("/"), grant.split("/"), strict=True))
 
 
 class RestoreTally:

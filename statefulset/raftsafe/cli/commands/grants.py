@@ -11,6 +11,7 @@ from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import REFUSED, ClientError
 from raftsafe.model import shell
 from raftsafe.model.api import queries, requests, routes
+from raftsafe.model.grants import matching
 from raftsafe.terminal import output
 lazy from raftsafe.client import verdicts
 
@@ -110,15 +111,15 @@ class Revocation:
 
 def classify_revocation(workloads: Sequence[str], before: Sequence[str], after: Sequence[str]) -> Revocation:
     """Classify the named workloads by the secret's grants before and after the revocation."""
-    still = tuple(
-        (workload, grant) for workload in workloads for grant in after if answers.grant_matches(grant, workload)
-    )
+    old_grants = set(before)
+    remaining = set(after)
+    still = tuple((workload, grant) for workload in workloads for grant in sorted(matching(workload) & remaining))
     still_granted = {workload for workload, _ in still}
-    had_grant = [workload for workload in workloads if workload in before]
+    had_grant = [workload for workload in workloads if workload in old_grants]
     return Revocation(
         gone=tuple(workload for workload in had_grant if workload not in still_granted),
         narrowed=tuple(workload for workload in had_grant if workload in still_granted),
-        absent=tuple(workload for workload in workloads if workload not in before),
+        absent=tuple(workload for workload in workloads if workload not in old_grants),
         still=still,
     )
 

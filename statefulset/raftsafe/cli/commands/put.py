@@ -29,6 +29,7 @@ from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import Written
 from raftsafe.model.attributes import Attributes
+from raftsafe.model.grants import uncovered
 from raftsafe.sidecar.wire import names
 from raftsafe.terminal import output
 lazy from raftsafe.cli.advice import canary_notes
@@ -57,7 +58,7 @@ def _require_grants_kept(name: str, stored: Secret | None, grants: Sequence[str]
     Only `safe revoke` removes grants.
     """
     current_grants = stored.grants if stored is not None and not stored.deleted else ()
-    lost = [old for old in current_grants if not any(answers.grant_matches(new, old) for new in grants)]
+    lost = uncovered(grants, current_grants)
     if lost:
         hint = "nothing was sent; list them with --for too, or omit --for and use `safe grant` or `safe revoke`"
         raise usage(f"{name} would be revoked from {output.few(lost, MAX_NAMES_SHOWN)}", hint)

@@ -16,6 +16,7 @@ from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import ClientError, usage
 from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers import Secret
+from raftsafe.model.grants import cover, matching
 from raftsafe.terminal import hints, output
 lazy from raftsafe.cli.input import kubernetes
 lazy from raftsafe.cli.usage import unused as unused_secrets
@@ -263,9 +264,7 @@ def _version_label(record: Secret) -> str:
 
 def _matches_workload(grants: Sequence[str], workload: str) -> bool:
     """Return whether the grants match the workload. If it has a `*`, whether they match any workload that it covers."""
-    return answers.is_granted(grants, workload) or (
-        "*" in workload and any(answers.grant_matches(workload, grant) for grant in grants)
-    )
+    return cover(grants, workload) or ("*" in workload and any(workload in matching(grant) for grant in grants))
 
 
 def _list_secrets(

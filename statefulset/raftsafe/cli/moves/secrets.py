@@ -22,6 +22,7 @@ from raftsafe.kube.secret_writers import Writer, is_deployed_from_git, writer_of
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import AppliedSecret
+from raftsafe.model.grants import uncovered
 from raftsafe.model.kube import kube_paths
 from raftsafe.terminal import output
 from raftsafe.version import DOCS
@@ -141,7 +142,7 @@ class Copies:
     def import_and_grant(self, accounts: Collection[str]) -> None:
         """Create the secret if the store lacks it, and let these service accounts read it."""
         grants = self.stored.grants if self.stored else ()
-        added = tuple(sorted(each for each in accounts if not answers.is_granted(grants, each)))
+        added = tuple(sorted(uncovered(grants, accounts)))
         if self.stored is None:
             put = requests.Put(fields=self._declared().fields, grants=added, if_version=0)
             self._client.send(routes.PUT_SECRET, self.name, put)

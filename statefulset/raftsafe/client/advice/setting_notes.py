@@ -19,7 +19,7 @@ _MAX_NAMED: Final = 10
 def about_grants(write: Write) -> Iterator[Note]:
     if write.stored is None or write.stored.deleted or write.grants is None:
         return
-    lost = [grant for grant in write.stored.grants if not grants.cover(write.grants, grant)]
+    lost = grants.uncovered(write.grants, write.stored.grants)
     if lost:
         key = "grants" if write.is_safesecret else "for"
         text = f"this write revokes {write.name} from {output.few(lost, _MAX_NAMED)}, whose pods lose it"

@@ -102,7 +102,7 @@ class Write(msgspec.Struct, frozen=True, dict=True):
 
     @property
     def added_grants(self) -> list[str]:
-        old_grants = self.stored.grants if self.stored is not None else ()
+        old_grants = frozenset(self.stored.grants if self.stored is not None else ())
         return [grant for grant in self.grants or () if grant not in old_grants]
 
     def changes_values(self, answer: Answer) -> bool:

@@ -21,6 +21,7 @@ from raftsafe.client.merge import Rollout, key
 from raftsafe.client.rollouts.cut_off import stays_connected
 from raftsafe.model.api import answers_consumers
 from raftsafe.model.api.answers import HIDDEN, Sidecar, Standing
+from raftsafe.model.grants import cover
 from raftsafe.model.kube import pods as specs
 from raftsafe.model.kube.cut_off import CAUSES, NO_CONNECTION
 from raftsafe.model.kube.pod import AnyPod, decode
@@ -234,12 +235,12 @@ def _running_init_pods(rollout: Rollout, consumers: Consumers) -> Iterator[Stand
     Kubernetes lists no running pod with that account.
     """
     running = {(pod.namespace, pod.serviceaccount) for pod in consumers.init_only}
+    grants = frozenset(consumers.grants)
     for receipt in rollout.init_pods:
         namespace = receipt.namespace
         account = receipt.serviceaccount
-        matching_grants = {f"{namespace}/{account}", f"{namespace}/*", f"*/{account}", "*/*"} & set(consumers.grants)
         # Only pods that match a grant were listed, so the list says nothing about an account without one.
-        if not matching_grants or (namespace, account) in running:
+        if not cover(grants, f"{namespace}/{account}") or (namespace, account) in running:
             yield receipt
     seen = set(map(name_of, rollout.init_pods))
     # A pod that is older than the last change may have read an older version from an absent member. 0 means unknown.

@@ -1,6 +1,10 @@
 """What `safe` reports after revoking grants."""
 
 import json
+import resource
+import time
+
+import pytest
 
 from raftsafe.cli.commands.grants import classify_revocation
 
@@ -19,6 +23,26 @@ def test_revocation_is_classified_by_the_remaining_grants():
         assert came(["a/x"], ["a/x", wider], [wider]) == ((), ("a/x",), (), (("a/x", wider),))
         assert came(["a/x"], [wider], [wider]) == ((), (), ("a/x",), (("a/x", wider),))
     assert came(["a/*"], ["a/*", "*/*"], ["*/*"]) == ((), ("a/*",), (), (("a/*", "*/*"),))
+
+
+def test_revocation_of_many_grants_takes_linear_time():
+    revoked = [f"team-{number}/web" for number in range(2000)]
+    kept = [f"team-{number}/api" for number in range(2000)]
+    began = time.process_time()
+    assert classify_revocation(revoked, revoked + kept, kept).gone == tuple(revoked)
+    assert time.process_time() - began < 0.5  # comparing each pair takes several seconds
+
+
+@pytest.mark.slow
+def test_put_with_many_grants_takes_linear_time(safe):
+    def seconds_to_repeat(count):
+        put = ("put", f"a/key-{count}", *(f"--for=team-{number}/web" for number in range(count)))
+        assert safe(*put, stdin=b"first").code == 0
+        before = resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime
+        assert safe(*put, stdin=b"second").code == 0
+        return resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime - before
+
+    assert seconds_to_repeat(4000) < 10 * seconds_to_repeat(400)
 
 
 def test_grant_and_revoke_change_the_grants(safe, server):
