@@ -152,11 +152,13 @@ spec:
   validations:
     - expression: >-
         variables.created == 'configmaps/raftsafe-ca' || request.namespace == variables.store
-        && variables.created in ['configmaps/safe-replacement', 'secrets/raftsafe-webhook', 'leases/safe-control',
+        && variables.created in ['configmaps/safe-replacement', 'configmaps/safe-namespaces',
+        'secrets/raftsafe-webhook', 'leases/safe-control',
         'services/safe-peers', 'services/safe-delivery', 'services/safe-admin', 'services/safe-control']
       message: >-
-        safe-control may create only the ConfigMap raftsafe-ca and, in its own namespace, the ConfigMap
-        safe-replacement, the Secret raftsafe-webhook, the Lease safe-control and the store's Services
+        safe-control may create only the ConfigMap raftsafe-ca and, in its own namespace, the ConfigMaps
+        safe-replacement and safe-namespaces, the Secret raftsafe-webhook, the Lease safe-control and the store's
+        Services
       reason: Forbidden
     # Kubernetes would fill a Secret of another type with the token of any service account, such as safe-node.
     - expression: request.resource.resource != 'secrets' || dyn(object).type == 'Opaque'

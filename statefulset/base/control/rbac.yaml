@@ -62,10 +62,10 @@ rules:
     resources: [persistentvolumeclaims]
     resourceNames: [data-safe-0, data-safe-1, data-safe-2, data-safe-3, data-safe-4]
     verbs: [get, delete]
-  # The progress of a replacement, or why it is waiting.
+  # The progress of a replacement, or why it is waiting; and the namespaces that safe-control has seen.
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [safe-replacement]
+    resourceNames: [safe-replacement, safe-namespaces]
     verbs: [get, update]
   # Sets the labels raftsafe.io/keep-* (statefulset.yaml), and marks the pod of an unreachable member not ready.
   # The status subresource cannot change what a pod runs.
@@ -154,10 +154,10 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [list]
-  # Whether a namespace belongs to another store (the label raftsafe.io/store).
+  # Whether a namespace belongs to another store (the label raftsafe.io/store), and whether it is being deleted.
   - apiGroups: [""]
     resources: [namespaces]
-    verbs: [get, list]
+    verbs: [get, list, watch]
   # Whether a Kubernetes node is down, and whether another one and a new volume are available.
   - apiGroups: [""]
     resources: [nodes]

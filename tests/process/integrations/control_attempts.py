@@ -173,6 +173,7 @@ def replace_member(control):
 def create_own(control):
     yield control.create("shop", "configmaps", "raftsafe-ca", data={"ca.crt": "x"})
     yield control.create(control.namespace, "configmaps", "safe-replacement")
+    yield control.create(control.namespace, "configmaps", "safe-namespaces")
     yield control.create(control.namespace, "secrets", "raftsafe-webhook", type="Opaque")
     yield control.create(control.namespace, "leases", "safe-control")
 
