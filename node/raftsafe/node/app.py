@@ -48,6 +48,7 @@ from raftsafe.node.keys.kms_switch import KmsSwitch
 from raftsafe.node.keys.node_keys import FolderKeeper, NodeKeys
 from raftsafe.node.keys.rotator import KeyRotator
 from raftsafe.node.kube.census import Census
+from raftsafe.node.kube.safesecrets import SafeSecrets
 from raftsafe.node.raft.node import RaftNode
 from raftsafe.node.raft.staleness import StalenessAnnouncer
 from raftsafe.node.raft.upkeep import Hooks
@@ -240,6 +241,7 @@ class App:
             start_recovery=self._recovery_requested.set,
             request_key=self.keys.root.request_key,
             find_consumers=ConsumerFinder(self.tokens.kube_api, self.settings.namespace, self.clock).find,
+            safesecret_specs=SafeSecrets(self.tokens.kube_api, self.clock).specs,
             logins=self._logins,
             restart_trouble=lambda: self._secret_keeper.restart_trouble if self._secret_keeper else "",
             peer_ca_ends_ms=self.keys.peer_ca_ends_ms,

@@ -94,7 +94,7 @@ class FileWriter:
         """The task that renders the templates of the update in progress, if any."""
         self._crashes: Crashes | None = None
         """None until the first template is rendered, because most pods have none."""
-        self._rereads = rereads.start(settings, self.files) if settings.watches_reads else None
+        self._rereads = rereads.start(settings, self.files, self._send_report) if settings.watches_reads else None
         self._notifier: Notifier | None = None
         """Notifies the application and checks its health. None without a notify or verify rule, and in init mode."""
         if (settings.notify or settings.verify) and settings.mode == "run":
@@ -154,18 +154,21 @@ class FileWriter:
 
     def report(self) -> m.Report | None:
         """Return the application's notification and health state, or None without a notify or verify rule."""
-        return None if self._notifier is None else self._with_hold(self._notifier.follow_up.report())
+        return None if self._notifier is None else self._completed(self._notifier.follow_up.report())
 
     def last_report(self) -> m.Report | None:
         """Return the report to send when the pod stops, or None without a notify or verify rule."""
-        return None if self._notifier is None else self._with_hold(self._notifier.follow_up.last_report())
+        return None if self._notifier is None else self._completed(self._notifier.follow_up.last_report())
 
-    def _with_hold(self, report: m.Report) -> m.Report:
+    def _completed(self, report: m.Report) -> m.Report:
+        assert self._notifier is not None
+        unread = () if self._rereads is None else self._rereads.unread()
+        report = replace(report, listens=self._notifier.listens, unread=unread)
         return report if self._hold is None else self._hold.add_to(report)
 
     def _send_report(self) -> None:
         report = self.report()
-        assert report is not None  # only the notifier and the hold call this
+        assert report is not None  # only the parts of a pod with a notifier call this
         self._listener.on_report(report)
 
     def usage(self, own_namespace: str) -> in_use.Usage:

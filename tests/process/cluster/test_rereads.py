@@ -76,6 +76,18 @@ def test_value_is_undone_each_time_if_the_server_reads_only_at_startup(cluster: 
     assert put(cluster, "once/unused", b"other").code == 0
 
 
+def test_history_waits_until_the_server_has_read_an_untried_value(cluster: DevCluster, server: Server) -> None:
+    def history() -> str:
+        return cluster.safe("history", "late/key", "--pods").out
+
+    start(cluster, server, "late")
+    assert cluster.safe("put", "late/key", "--no-canary", stdin=b"right too").code == 0
+    assert poll(lambda: "is not known to have read version 2" in history()), history()
+    assert "you can revoke" not in history()
+    assert server.file is not None and server.file.read_bytes() == b"right too"
+    assert poll(lambda: "you can revoke" in history()), history()
+
+
 def test_value_passes_if_the_server_reads_for_each_request(cluster: DevCluster, server: Server) -> None:
     server.rereads = True
     start(cluster, server, "each", "all.json", SAFE_RENDER="all.json=json")

@@ -178,3 +178,14 @@ def test_running_canary_ends_with_a_true_verdict(shop: Shop, old: builds.Build, 
             assert f"demo/{reached[case][-1]}" in done.out and "503" in done.out, (case, done)
     assert {status["level"] for status in shop.status().values()} == {level}
     assert not shop.died()
+
+
+def test_plain_put_is_tried_before_the_level_rises(shop: Shop) -> None:
+    case = CASES[1]
+    (level,) = {status["level"] for status in shop.status().values()}
+    shop.applications.may_go_on.set()
+    shop.roll(CURRENT)
+    done = shop.type("put", case.secret, stdin=NEW_VALUE)
+    assert done.code == 1 and done.out.splitlines()[-1].startswith("undone"), done
+    assert len(shop.applications.reached[case]) == 1
+    assert {status["level"] for status in shop.status().values()} == {level}

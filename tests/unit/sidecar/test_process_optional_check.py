@@ -39,7 +39,7 @@ def start(rig, node, application):
 async def test_pod_that_never_listens_is_healthy(rig, node, start, wait_until, holds):
     await start(holds=holds)
     await wait_until(lambda: report(node).told == node.index and (not holds or is_ready(rig.mount)))
-    assert not report(node).unwell and not report(node).held
+    assert not report(node).unwell and not report(node).held and not report(node).listens
 
 
 async def test_server_that_listens_in_time_stays_held_until_it_passes(rig, node, start, application, wait_until):
@@ -57,4 +57,5 @@ async def test_server_that_listens_later_is_checked_then(node, start, applicatio
     await wait_until(lambda: report(node).told == node.index)
     application.listen()
     await wait_until(lambda: "500" in report(node).unwell)
+    assert report(node).listens
     assert application.requests > 1, "it gets the time to warm up"

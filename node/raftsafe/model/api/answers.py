@@ -56,7 +56,7 @@ NoCanary = Annotated[bool, doc("Only if it is `untried` because it was written w
 GAPS: Final = {
     Gap.JOB: "is not waited for, because its pods run to completion",
     Gap.NO_RESTART: "reads it only at startup, and lacks `raftsafe.io/notify: restart`",
-    Gap.WRONG_PORT: "has a check on a port that it is not known to serve, and no other workload has a check",
+    Gap.WRONG_PORT: "has a check on a port that no pod in its namespace serves",
     Gap.NO_SIDECAR: "has only an init container",
     Gap.UNNAMED: "does not name the secret, and was not waited for",
     Gap.FILE_ONLY: "only gets the file, and nothing shows that it reads the file again",
@@ -568,6 +568,7 @@ class Standing(Pod, frozen=True, kw_only=True):
     held_version: Annotated[int, doc("The version of this secret for which it is held; 0 for none.")] = 0
     verified: Annotated[bool, doc("It was held for the newest version, and `verify` has passed with it.")] = False
     is_checking: Annotated[bool, doc("`verify` has no result for its newest files yet.")] | UnsetType = UNSET
+    is_unread: Annotated[bool, doc("Its application has not opened the file since it changed.")] | UnsetType = UNSET
 
     @property
     def is_restart_due(self) -> bool:

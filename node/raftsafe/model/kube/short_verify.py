@@ -54,12 +54,7 @@ def parse(text: str) -> ShortForm | None:
     return form
 
 
-def lacks_port(pod: Pod) -> bool:
-    """Return whether the pod has the short form, and gets no check because no container has a port of that name."""
-    try:
-        form = parse(pod.metadata.annotations.get(ANNOTATION, ""))
-    except ValueError:
-        return False
-    if form is None or form.number is not None:
-        return False
-    return not any(each.port_number(form.port) for each in applications(pod))
+def target(pod: Pod) -> str:
+    """Return the `:PORT/PATH` that a pod's author has written, or "". The pods of a chart share it."""
+    first, *_ = pod.metadata.annotations.get(ANNOTATION, "").split() or [""]
+    return first if _TARGET.fullmatch(first) else ""

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from raftsafe.model.api.answers_changes import CANARY_ADDED, AppliedSecret, ContentWarning, Written
 from raftsafe.model.api.requests import Declared, Patch, Put
 from raftsafe.model.attributes import KEPT
-from raftsafe.model.errors import Rejected
+from raftsafe.model.errors import Rejected, level_too_low
 from raftsafe.model.levels import Level
 from raftsafe.node.store import commands
 from raftsafe.node.store.records import Record
@@ -48,9 +48,19 @@ def with_setting[Body: (Put, Patch, Declared)](record: Record | None, body: Body
             )
         if body.always_canary is None and level >= Level.PLANS:
             return replace(body, always_canary=UNSET)
-    if level < Level.PLANS:  # such a store cannot keep false, which only removes true
-        return replace(body, always_canary=False if stored else None)
-    return body
+    return body if level >= Level.PLANS else _without_stored_false(record, body)
+
+
+def _without_stored_false[Body: (Put, Patch, Declared)](record: Record | None, body: Body) -> Body:
+    """Adapt a request to a level at which false only removes true. Raises Retry if that would not end the canaries."""
+    if record is None or not record.verified or body.always_canary is None:
+        return replace(body, always_canary=False if record is not None and record.attributes.always_canary else None)
+    if isinstance(body, Declared):
+        return body  # each of its writes says so again
+    raise level_too_low(
+        f"a workload verifies {record.name}, and the store keeps `always-canary: no` only from level {Level.PLANS}",
+        hint="until `safe status` shows that level, write each value with --no-canary",
+    )
 
 
 def with_reasons(command: commands.Command, record: Record | None, body: Write, *, added: bool) -> commands.Command:

@@ -199,6 +199,5 @@ def _describe(record: Record, pod: Pod) -> Consumer:
         leaving=pod.status is not None and pod.status.leaving,
         ready=None if pod.status is None else pod.status.ready,
         pending=not pod.has_started,
-        lacks_check_port=pod.status is not None and pod.status.lacks_check_port,
         checks_in_container=bool(pod.check_container),
     )

@@ -4,7 +4,7 @@ A pod is *old* if it runs with the settled version. It *awaits files* if its app
 """
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Final
@@ -44,6 +44,8 @@ class Listing:
     """The restartable workloads that exist, by name."""
     restartable_in: frozenset[str] = frozenset()
     """The namespaces in which safe-control may restart workloads."""
+    served_checks: frozenset[str] = frozenset()
+    """The checks that pods in the secret's namespace serve, even if they do not use the secret."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,23 +221,26 @@ def survey(
         if (changes.reach(reading) or may_read_soon) and _uses(record, pods[-1]):
             workloads[name] = _describe(record, name, pods, listing, is_reader=changes.are_tried_by(reading))
             readings.add(reading)
-    if not any(each.is_checked and not each.is_foreign for each in workloads.values()):
-        workloads |= {name: _with_wrong_port(each) for name, each in workloads.items() if _may_have_wrong_port(each)}
+    workloads |= {each.name: _with_wrong_port(each) for each in _lacking_server(workloads.values(), listing)}
     return workloads, by_user.unread(readings)
 
 
-def _may_have_wrong_port(workload: Workload) -> bool:
-    """Return whether a workload has probes, like a server, and a check that may never ask anything.
+def _lacking_server(workloads: Iterable[Workload], listing: Listing) -> list[Workload]:
+    """Return the owner's workloads with a check that nobody answers, unless another check tests the secret.
 
-    Beside a workload with a check, it is a worker that shares that annotation.
+    Such a workload has a mistyped port. A worker is told from it by the server with which it shares the annotation.
     """
-    if workload.way is Way.NONE or workload.is_foreign:
-        return False
-    return workload.newest.spec.has_optional_check and workload.newest.spec.has_probe
+    own = [each for each in workloads if each.listed and not each.is_foreign]
+    if any(each.is_checked for each in own):
+        return []
+    listening = (pod for each in own for pod in each.listed if Fact.LISTENS in pod.sidecar.facts)
+    served = listing.served_checks | {pod.spec.check_target for pod in listening}
+    unsure = (each for each in own if each.way is not Way.NONE and each.newest.spec.has_optional_check)
+    return [each for each in unsure if each.newest.spec.check_target not in served]
 
 
 def _with_wrong_port(workload: Workload) -> Workload:
-    """Its probes must not stand in for the check that its team relies on, so the version waits."""
+    """Its start and its probes must not stand in for the check that its team relies on, so the version waits."""
     return replace(workload, way=Way.NONE, inability=Gap.WRONG_PORT, evidence=Evidence.NONE, is_checked=True)
 
 

@@ -10,6 +10,7 @@ from raftsafe.node.canaries.look import Listing
 from raftsafe.node.canaries.workloads import WorkloadLists
 from raftsafe.node.kube.census import Census, Pod
 from raftsafe.node.kube.kube_api import ApiUnavailable, KubeApi
+from raftsafe.node.store.quotas import namespace_of
 from raftsafe.node.store.records import Record
 
 TIMEOUT_SECONDS: Final = 30.0
@@ -63,7 +64,15 @@ class PodObserver:
             names = names | owners
         namespaces = {pod.namespace for pod in pods if pod.restarts}
         allowed = [namespace for namespace in sorted(namespaces) if await self._may_restart(namespace)]
-        return Listing(wall_ms, pods, documents, frozenset(allowed))
+        served = await self._served_checks(namespace_of(record.name), pods)
+        return Listing(wall_ms, pods, documents, frozenset(allowed), served)
+
+    async def _served_checks(self, namespace: str, pods: Iterable[Pod]) -> frozenset[str]:
+        """List the whole namespace only if the pods that use the secret leave a doubt about their check's port."""
+        own = [pod for pod in pods if pod.namespace == namespace]
+        if any(pod.verifies for pod in own) or not any(pod.has_optional_check for pod in own):
+            return frozenset()
+        return await self._census.served_checks(namespace)
 
     async def _may_restart(self, namespace: str) -> bool:
         now = self._clock.now()

@@ -47,6 +47,8 @@ class Fact(enum.IntFlag):
     """It has the version on trial, but neither a hold nor the file `.trial` for it."""
     NO_SERVER = 2048
     """It is unwell because nothing listens on the port of its check."""
+    LISTENS = 4096
+    """Its check is optional, and its application has the port."""
 
 
 class Sidecar(NamedTuple):
@@ -97,7 +99,7 @@ def _sidecar(record: Record, receipt: Receipt, wall_ms: int) -> Sidecar:
     if receipt.mode == "init":
         return Sidecar(facts)
 
-    facts |= Fact.CONNECTED | _limits(record, receipt)
+    facts |= Fact.CONNECTED | _limits(record, receipt) | _listening(receipt)
     standing = standing_of(record, receipt, wall_ms, False, record.index)
     if standing.reason == reasons.LEFT_OUT:
         is_too_large = standing.well is False
@@ -118,6 +120,10 @@ def _sidecar(record: Record, receipt: Receipt, wall_ms: int) -> Sidecar:
     if is_well is False and reasons.is_absence(standing.unwell):
         facts |= Fact.NO_SERVER
     return Sidecar(facts, standing.unwell if has_value else "")
+
+
+def _listening(receipt: Receipt) -> Fact:
+    return Fact.LISTENS if receipt.report is not None and receipt.report.listens else Fact(0)
 
 
 def _limits(record: Record, receipt: Receipt) -> Fact:

@@ -3,6 +3,8 @@
 Each node sets it for the secrets that its own sidecars verify, and announces those secrets. A missing sidecar proves
 nothing, because its pod or its node may be restarting. So the leader asks Kubernetes about the secrets that no node
 announces, and clears the fact once two answers in a row have no verifying workload.
+
+Until an upgraded store has a level that can hold the fact, each node presumes it from the announcements alone.
 """
 
 import asyncio
@@ -38,6 +40,9 @@ WELCOME_DELAY_SECONDS: Final = 0.5
 REPORT_SECONDS: Final = 5.0
 REVIEW_SECONDS: Final = 10.0
 """The shortest time between two of the leader's questions to Kubernetes."""
+PRESUMED_SECONDS: Final = 300.0
+"""How long a presumption outlasts its announcement. That covers a restart of the pod, or of its node."""
+PRESUME_INTERVAL_SECONDS: Final = 0.5
 SLEEP_PER_WORK_SECOND: Final = 10.0
 MAX_ANNOUNCED: Final = 4096
 """An announcement is sent whole with each report on a canary. The leader asks Kubernetes about any further secrets."""
@@ -72,19 +77,25 @@ class VerifiedKeeper:
         self._doubted: set[str] = set()
         """The secrets for which Kubernetes had no verifying workload at the last review."""
         self._trouble = ""
+        self._presumed_until: dict[bytes, float] = {}
+        """By the digest of a secret's name."""
 
     # -- every node ----------------------------------------------------------------------------------------------------
 
     async def note_verifier(self, verifier: Verifier) -> None:
         """Store the fact before a sidecar gets its files. If that fails, the pod starts, and `report` tries again."""
-        if not self._raft.stale:
-            await self._set(self._verifiers.secrets_of(verifier), WELCOME_DELAY_SECONDS)
+        if self._raft.stale:
+            return
+        records = self._verifiers.secrets_of(verifier)
+        if self._store.level < Level.PLANS and not all(record.verified for record in records):
+            self._news.set()
+        await self._set(records, WELCOME_DELAY_SECONDS)
 
     def changed(self, changes: Iterable[Change]) -> None:
         """Notice a secret that was created or granted after its pod had connected, or that has lost the fact."""
         count_before = self._verified_count
         self._verified_count = len(self._store.verified)
-        if not self._verifiers or self._store.level < Level.PLANS:
+        if not self._verifiers:
             return
         records = filter(None, (self._store.get(change.name) for change in changes))
         is_lacking = any(not record.verified and self._verifiers.has_any(record) for record in records)
@@ -109,8 +120,30 @@ class VerifiedKeeper:
         self._has_announced = bool(records)
         await self._set(records.values(), COMMIT_TIMEOUT_SECONDS)
 
+    async def _presume_until_stored(self) -> None:
+        """Below the level PLANS, show the secrets that any node announces as verified."""
+        while self._store.level < Level.PLANS:
+            now = self._clock.now()
+            lasting = {key: end for key, end in self._presumed_until.items() if now < end}
+            self._presumed_until = lasting | dict.fromkeys(self._announced(), now + PRESUMED_SECONDS)
+            self._store.is_presumed_verified = self._is_presumed if self._presumed_until else None
+            await asyncio.sleep(PRESUME_INTERVAL_SECONDS)
+        if self._presumed_until:
+            await asyncio.sleep(2 * REPORT_SECONDS)  # by then, each node has stored the fact
+        self._store.is_presumed_verified = None
+
+    def _is_presumed(self, name: str) -> bool:
+        return digest(name) in self._presumed_until
+
+    def _announced(self) -> set[bytes]:
+        announced = set()
+        for parts in self._raft.announcements().values():
+            if isinstance(digests := parts.get(_ANNOUNCED), bytes):
+                announced |= {digests[at : at + _DIGEST_BYTES] for at in range(0, len(digests), _DIGEST_BYTES)}
+        return announced
+
     async def _set(self, records: Iterable[Record], timeout: float) -> None:
-        lacking = [record.name for record in records if not record.verified]
+        lacking = [record.name for record in records if record.name not in self._store.verified]
         if lacking and self._store.level >= Level.PLANS:
             await self._commit(lacking, timeout, verified=True)
 
@@ -129,6 +162,7 @@ class VerifiedKeeper:
     # -- the leader ----------------------------------------------------------------------------------------------------
 
     async def keep_reviewing(self) -> None:
+        await self._presume_until_stored()  # until then, there is nothing to review
         took = 0.0
         while True:
             await asyncio.sleep(max(REVIEW_SECONDS, SLEEP_PER_WORK_SECOND * took))
@@ -150,10 +184,7 @@ class VerifiedKeeper:
 
     def _unannounced(self) -> list[Record]:
         """Return the verified secrets that no node announces, in the order of their names."""
-        announced = set()
-        for parts in self._raft.announcements().values():
-            if isinstance(digests := parts.get(_ANNOUNCED), bytes):
-                announced |= {digests[at : at + _DIGEST_BYTES] for at in range(0, len(digests), _DIGEST_BYTES)}
+        announced = self._announced()
         names = sorted(name for name in self._store.verified if digest(name) not in announced)
         return list(filter(None, map(self._store.get, names)))
 

@@ -236,6 +236,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
         held_version=report.held_for.get(newest.name, 0) if report.held else 0,
         verified=report.verified.get(newest.name) == newest.version,
         is_checking=_is_checking(receipt, report, pinned=pinned) or UNSET,
+        is_unread=due.name in report.unread or UNSET,
     )
 
 

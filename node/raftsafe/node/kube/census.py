@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from raftsafe.model.errors import describe_unexpected
 from raftsafe.model.grants import cover
-from raftsafe.model.kube import field_reads, kube_paths, pods, weight
+from raftsafe.model.kube import field_reads, kube_paths, pods, short_verify, weight
 from raftsafe.model.kube import pod as kube_pod
 from raftsafe.model.kube.workload import JOB_KINDS, MAX_WORKLOAD_CHARACTERS, Metadata, Workload
 from raftsafe.node.base.clock import Clock
@@ -92,6 +92,8 @@ class Pod(NamedTuple):
     """For how long after its containers are ready its check may still fail."""
     watch_seconds: float | None = None
     """The option `watch` of its check."""
+    check_target: str = ""
+    """The port and path in the short form of its check."""
 
     @property
     def kind(self) -> str:
@@ -248,6 +250,11 @@ class Census:
             using = pods_using(record, [*(pod for pod in using if pod.key not in heavy), *reread])
         return [pod for pod in using if pod.scheduled or with_unscheduled]
 
+    async def served_checks(self, namespace: str) -> frozenset[str]:
+        """Return each `check_target` that a pod of a namespace serves, whatever it uses. Raises ApiUnavailable."""
+        listed = await self._lists.items([(namespace, "*")])
+        return frozenset(pod.check_target for pod in listed if pod.verifies and pod.check_target)
+
     async def _reread(self, secret: str, keys: Set[tuple[str, str, str]]) -> list[Pod]:
         """Read these pods again, and keep only what they say about one secret."""
 
@@ -324,4 +331,5 @@ class Census:
             check_container=check_container,
             check_seconds=max(check_seconds, default=0.0),
             watch_seconds=max((rule.watch for rule in checks if rule.watch is not None), default=None),
+            check_target=weight.shortened(short_verify.target(pod)),
         )

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from raftsafe.model.kube import short_verify, weight
+from raftsafe.model.kube import weight
 from raftsafe.model.kube.pod import Container, ContainerStatus, Pod, Status, Terminated
 from raftsafe.model.kube.timestamps import milliseconds
 from raftsafe.node.kube import probes as probe_timing
@@ -72,8 +72,6 @@ class Health:
     """The kubelet calls each of its containers ready, whatever the hold and its readiness gates say."""
     closed_gate: str = ""
     """The readiness gate that alone keeps it from being Ready, if any."""
-    lacks_check_port: bool = False
-    """It has the short form of `verify`, and no container declares that port."""
 
     def is_stable(self, wall_ms: int) -> bool:
         """Return whether it is ready, and not just between two crashes."""
@@ -132,7 +130,6 @@ def of(pod: Pod) -> Health | None:
         is_held=pod.is_held,
         passes_own_probes=passes_own_probes,
         closed_gate=_closed_gate(pod),
-        lacks_check_port=short_verify.lacks_port(pod),
     )
 
 

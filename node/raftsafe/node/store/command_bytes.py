@@ -41,7 +41,7 @@ MAX_EARLY_WRAPPED_BYTES: Final = 64
 KINDS: Final[dict[str, type[Command]]] = {kind.__struct_config__.tag: kind for kind in get_args(Command)}
 _OPTIONAL_COLUMNS: Final = (
     *("purpose", "removes_applier", "defect", "author", "untouched", "no_canary"),
-    *("if_index", "fallback", "withdraws", "released", "without_overlap", "keeps", "verdict"),
+    *("if_index", "fallback", "withdraws", "released", "without_overlap", "keeps", "verdict", "is_implied"),
 )
 """Columns that a command can do without below their level. Without `purpose`, an edit of both versions restarts the
 canary. Without `defect`, the leader undoes it. Without `keeps`, the history drops its oldest version. Without

@@ -11,7 +11,7 @@ otherwise silently diverge.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Final
 
 from msgspec.structs import replace
@@ -47,6 +47,10 @@ class Rehearsal:
         """Return the result that Store.apply would return."""
         return rehearse(self._draft, self.spare, command, self._limits)
 
+    def get(self, name: str) -> Record | None:
+        """Return the record that a secret would have afterwards."""
+        return self._draft.get(name)
+
     @property
     def usage(self) -> Mapping[str, Usage]:
         """What the namespaces that were changed would hold afterwards."""
@@ -72,6 +76,8 @@ class Store:
         """The names that have changed since the last call to `drain_changes`."""
         self._pruned: dict[str, Version] = {}
         """The previous version, without its value, of each secret whose quota leaves it no history. Not replicated."""
+        self.is_presumed_verified: Callable[[str], bool] | None = None
+        """Says which secrets are shown as verified, while the level cannot store that. Not replicated."""
         self.erased = 0
         """Log entries and snapshots up to this index may hold a value or key that the state no longer has, and must be
         erased. Not replicated. After a snapshot is adopted, it is that snapshot's index."""
@@ -270,7 +276,12 @@ class Store:
 
     def get(self, name: str) -> Record | None:
         """Return the record of a secret, even a deleted one, or None."""
-        return self._state.records.get(name)
+        record = self._state.records.get(name)
+        return record if record is None or self.is_presumed_verified is None else self._as_presumed(record)
+
+    def _as_presumed(self, record: Record) -> Record:
+        is_presumed = self.is_presumed_verified is not None and self.is_presumed_verified(record.name)
+        return replace(record, verified=True) if is_presumed else record
 
     def history_from(self, record: Record, version: int) -> tuple[Version, ...]:
         """Return a secret's older versions from `version` on, or none if this node no longer knows that one."""
@@ -296,7 +307,7 @@ class Store:
 
     def generated(self) -> list[Record]:
         """Return the secrets that have generated fields, deleted ones included."""
-        return [self._state.records[name] for name in self._state.rotations]
+        return [self._as_presumed(self._state.records[name]) for name in self._state.rotations]
 
     def with_applier(self) -> list[Record]:
         """Return the secrets that have an applier, deleted ones included."""
@@ -322,4 +333,4 @@ class Store:
         Only full names (namespace/name) that start with `prefix`, and that are in `namespace` if it is given, are
         returned.
         """
-        return self._state.page(namespace, prefix, after, limit)
+        return [self._as_presumed(record) for record in self._state.page(namespace, prefix, after, limit)]

@@ -86,6 +86,8 @@ class Notifier:
         """The log index of the files."""
         self._optional_port_timer: asyncio.TimerHandle | None = None
         """The timer for the next look for the port of an optional check."""
+        self.listens = False
+        """Whether the application has been seen on the port of an optional check."""
 
     def allow_health_checks(self, is_allowed: bool) -> None:
         """Hold back or resume the health checks. A check makes an applier put its files into effect for all pods."""
@@ -221,7 +223,10 @@ class Notifier:
             pause = seconds_until_check(waited_seconds, cpu_seconds=0.0)
             loop = asyncio.get_running_loop()
             self._optional_port_timer = loop.call_later(pause, self._watch_optional_port, waited_seconds + pause)
-        elif waited_seconds:
+            return
+        self.listens = True
+        self._report_soon()
+        if waited_seconds:
             self.on_files_written(self._index, changed=True, notify=False)
 
     def _finish_attempt(self, outcome: Outcome) -> None:

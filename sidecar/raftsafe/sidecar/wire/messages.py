@@ -149,6 +149,10 @@ class Report(Declared):
     """The versions on trial that it started with, while it is held."""
     verified: Annotated[Versions, OMIT_EMPTY] = field(default_factory=dict)
     """The versions on trial that it started with, once the health check has passed with them."""
+    listens: Annotated[Flag, OMIT_EMPTY] = False
+    """Whether the application has the port of an optional check, so that the check asks something."""
+    unread: Annotated[Names, OMIT_EMPTY] = ()
+    """The secrets that have changed a file which the application has opened before, but not since."""
 
     def to_body(self) -> dict[str, Any]:
         """Encode the report, omitting or truncating lists that would not fit into the RECEIPT's frame."""
@@ -163,13 +167,15 @@ class Report(Declared):
             del body["started"]
         if self.missing:
             del body["missing"][MAX_UNRENDERED:]
+        if self.unread:
+            del body["unread"][MAX_UNRENDERED:]
         return body
 
     @classmethod
     def from_body(cls, body: codec.Body) -> Self:
         """Decode a report without `omitted`, which Receipt decodes. Raises ProtocolError."""
-        *before_omitted, held, held_for, verified = codec.decode(cls, body)
-        values: list[Any] = [*before_omitted, {}, held, held_for, verified]
+        *before_omitted, held, held_for, verified, listens, unread = codec.decode(cls, body)
+        values: list[Any] = [*before_omitted, {}, held, held_for, verified, listens, unread]
         return cls(*values)
 
 

@@ -32,10 +32,6 @@ _WEAK: Final[dict[str, Remark]] = {
         "nothing checks it after its reload", f"add {VERIFY} with a path that needs the new value, or use {RESTART}"
     ),
 }
-_NO_PORT: Final = Remark(
-    "is neither checked nor held, because no container declares the port name in `raftsafe.io/verify`",
-    "if it serves that port, write its number instead",
-)
 _STOPS_ALL: Final = Remark(
     "is down until the undo if the value is wrong: its update stops its only pod before a new one is Ready",
     "give it two replicas, or a rolling update that starts the new pod first",
@@ -117,12 +113,9 @@ def _weak_spots(canary: Canary, consumers: Consumers) -> Iterator[tuple[str, Rem
     """Yield the workloads that try the version, but may not notice a wrong one."""
     trying = list(filter(canaries.can_try, canary.first_pods))
     evidence = {first.workload: first.evidence for first in trying}
-    lacking_port = {pod.group for pod in consumers.consumers if pod.lacks_check_port}
     for workload in _unprotected(evidence, consumers):
         cause, remedy = _WEAK[evidence[workload]]
         yield workload, Remark(f"may not notice a wrong value: {cause}", remedy)
-    if Evidence.CHECK not in evidence.values():  # otherwise, it is a worker with the annotations of a web server
-        yield from ((workload, _NO_PORT) for workload in evidence if workload in lacking_port)
 
 
 def _unprotected(evidence: Mapping[str, str], consumers: Consumers) -> Iterator[str]:

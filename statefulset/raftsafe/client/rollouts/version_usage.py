@@ -239,6 +239,9 @@ def _record_version(result: VersionUsage, pod: Standing, secret: str, receipts: 
     if pod.pinned and pod.in_use is None:
         _record_unknown_start_version(result, name, (receipts or {}).get(name))
         return False
+    if pod.is_unread:
+        result.needed.append(f"{name} is not known to have read version {used}: restart it, or let it reread its file")
+        return False
     result.pods.setdefault(used, []).append(name)
     delivered = pod.version or 0
     # A container that has restarted may have read any version that was delivered after the one it started with.

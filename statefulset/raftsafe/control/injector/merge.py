@@ -44,7 +44,7 @@ def merge_options(
     """Return the pod's options and warnings. `translated` is the result of `vault.translate`. Raises PodDenied."""
     check = verify.translate(pod, annotations, service_ports)
     options, warnings = _merge(pod, check.annotations, translated, namespace)
-    return replace(options, environment={**options.environment, **check.environment}), [*warnings, *check.warnings]
+    return replace(options, environment={**options.environment, **check.environment}), warnings
 
 
 def _merge(

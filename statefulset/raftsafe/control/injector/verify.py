@@ -4,7 +4,8 @@ The result is the long form without `header=`, and a route (sidecar/settings/rou
 short form imitates a probe of the container that serves its port, because the application accepts that request.
 
 A chart gives its annotations to its workers too. So if a pod does not declare the port, and neither a readiness probe
-nor a Service uses it, the check is *optional*: the sidecar asks only while the pod listens on that port.
+nor a Service uses it, the check is *optional*: the sidecar asks only while the pod listens on that port. The
+leader tells such a worker from a server with a mistyped port (node/canaries/look.py).
 
 A `header=` replaces the probe's header of that name. With `hostNetwork`, either form reaches whatever has the port on
 the Kubernetes node.
@@ -30,6 +31,8 @@ _PROBES: Final = {"readinessProbe": "readyz", "startupProbe": "startupz", "liven
 """The probes in the order of preference, with Istio's name for each."""
 _MAX_SEARCHED_CONTAINERS: Final = 8
 """The probes of this many containers are searched for an undeclared port. Each search reads the whole pod."""
+_UNSERVED_PORT: Final = 9
+"""Stands for a port name that the pod lacks. It belongs to the protocol "discard", which no application serves."""
 _LOOPBACK_HOSTS: Final = ("127.0.0.1", "::1", "localhost")
 _FIRST_SIDECAR_WITH_ROUTE: Final = (0, 11)
 _LAST_SIDECAR_WITHOUT_WATCH: Final = (0, 11)
@@ -43,7 +46,6 @@ class Translation:
     annotations: Mapping[str, str]
     """The pod's annotations, with the long form of `verify` or without `verify`."""
     environment: Mapping[str, str] = field(default_factory=dict)
-    warnings: tuple[str, ...] = ()
 
 
 class _ProbeHeader(Part, frozen=True):
@@ -141,13 +143,7 @@ def _translate_short_form(
     declaring = next((each for each in applications if each.port_number(form.port)), None)
     if declaring is None and restart.is_job(pod["metadata"]):
         return Translation(_without_check(annotations))
-    port = declaring.port_number(form.port) if declaring else form.number
-    if port is None:
-        warning = (
-            f"{ANNOTATION}: this pod is neither checked nor held, because no container has a port named {form.port}. "
-            "That is right for a worker; otherwise write the port's number"
-        )
-        return Translation(_without_check(annotations), warnings=(warning,))
+    port = (declaring.port_number(form.port) if declaring else form.number) or _UNSERVED_PORT
     searched = applications[:_MAX_SEARCHED_CONTAINERS]
     servers = [declaring] if declaring else [each for each in searched if _is_ready_by(pod, each, port)]
     is_server = bool(servers) or port in service_ports

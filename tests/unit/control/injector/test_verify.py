@@ -12,8 +12,6 @@ from raftsafe.control.injector.annotations import PodDenied, read_options
 from raftsafe.control.injector.patch import InjectorSettings
 from raftsafe.control.injector.verify import image_warnings
 from raftsafe.model.kube import pods as specs
-from raftsafe.model.kube.pod import decode
-from raftsafe.model.kube.short_verify import lacks_port
 from raftsafe.sidecar.settings.environment import load
 from raftsafe.sidecar.settings.route import Route
 
@@ -135,7 +133,6 @@ def test_any_other_number_gives_an_optional_check_that_proves_nothing(containers
     assert settings.verify.target == "http://127.0.0.1:8080/pay"
     assert settings.verify_route.is_optional and settings.holds
     assert not specs.verifies(injected(asked), "") and not specs.holds(injected(asked), "")
-    assert not lacks_port(decode(asked))
     assert "warnings" not in ask(asked)
 
 
@@ -153,11 +150,10 @@ def test_job_without_the_port_gets_no_check():
     assert "warnings" not in ask(asked)
 
 
-def test_pod_without_a_port_of_that_name_gets_no_check_and_a_warning():
+def test_pod_without_a_port_of_that_name_gets_an_optional_check_too():
     asked = with_check(":http/pay", {"name": "worker"})
-    assert settings_of(asked).verify is None and lacks_port(decode(asked))
-    (warning,) = ask(asked)["warnings"]
-    assert "no container has a port named http" in warning
+    assert settings_of(asked).verify and settings_of(asked).verify_route.is_optional
+    assert "warnings" not in ask(asked)
 
 
 @pytest.mark.parametrize(

@@ -202,3 +202,25 @@ async def test_previous_level_stores_false_as_the_previous_release_does(api, pla
     is_refused = setting and way in ("put", "patch")
     assert answer.status == (400 if is_refused else 200)
     assert record(api).attributes.always_canary is (True if is_refused else None)
+
+
+@pytest.mark.level(Level.ALWAYS_CANARY)
+class TestPreviousLevel:
+    @pytest.fixture(autouse=True)
+    def presumed(self, api, plain):
+        api.node.store.is_presumed_verified = NAME.__eq__
+
+    @pytest.mark.parametrize("way", WAYS)
+    async def test_plain_write_is_tried(self, api, way):
+        assert warnings(await write(api, way, b"new")) == ["canary_added"]
+        assert holders(api, b"old") == PODS
+
+    async def test_way_out_that_would_not_last_is_refused(self, api):
+        answer = await api.call("PATCH", PATH, OFF)
+        assert answer.status == 503 and "--no-canary" in str(answer.json)
+
+    async def test_way_out_of_a_declaration_applies_to_its_write(self, api):
+        await write(api, "apply", b"new", **OFF)
+        assert holders(api, b"new") == PODS
+        again = await write(api, "apply", b"new", **OFF)
+        assert again.json["secrets"][0]["result"] == "unchanged"

@@ -39,7 +39,7 @@ class Template:
     check: str = ""
     """What `verify` calls: "key" fails with a wrong value, "ok" never, "down" always, and "refused" has no port."""
     is_optional: bool = False
-    """Whether nothing declares the check's port. If the pod does not listen, that is like the check "ok"."""
+    """Whether nothing declares the check's port. With the check "ok", the pod then does not listen on it."""
     container_seconds: float = 0
     """If it is set, the check is the init container CHECKER, which needs this long to test a value on trial."""
     hold: bool = True
@@ -332,6 +332,8 @@ class Pod:
         said: dict[str, Any] = {"told": self.told, "unwell": self.unwell}
         if not self.template.container_seconds:
             said["verified"] = self.verified
+        if self.template.is_optional and self.template.check != "ok":
+            said["listens"] = True
         if self.template.restarts:
             said |= {"started": self._changed_since_start, "missing": self.app.missing}
             said["notify"] = RESTART_DUE if said["started"] else ""
@@ -441,6 +443,8 @@ class Pod:
         if app.kind == "Deployment":
             metadata["labels"] = {"pod-template-hash": self.revision}
             metadata["ownerReferences"][0].update(kind="ReplicaSet", name=f"{app.name}-{self.revision}")
+        if self.template.check and not self.template.container_seconds:
+            metadata["annotations"] = {"raftsafe.io/verify": ":8080/pay"}
         if self.deleted_at is not None:
             metadata["deletionTimestamp"] = timestamp(self.deleted_at)
         spec = _spec(self.template) | {"serviceAccountName": app.account}
