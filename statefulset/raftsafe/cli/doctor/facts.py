@@ -3,7 +3,6 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from raftsafe.client.advice.unrequested import Reader
 from raftsafe.client.errors import UNAVAILABLE, ClientError
 from raftsafe.client.rollouts.census import Census
 from raftsafe.client.rollouts.crashes import Failure
@@ -64,6 +63,22 @@ class Node:
 
 
 @dataclass(frozen=True)
+class NextPods:
+    """What the webhook of this version does with the new pods of one workload."""
+
+    title: str
+    """Such as "Deployment shop/web"."""
+    namespace: str
+    account: str
+    denial: str = ""
+    """Why they are denied, or ""."""
+    named: frozenset[str] | None = None
+    """The secrets that their annotations name, or None if they get those of their namespace."""
+    has_template_file: bool = False
+    """Whether they have a template that only their sidecar can read."""
+
+
+@dataclass(frozen=True)
 class Installed:
     """The facts from the Kubernetes API server. The installation's objects are named as "Kind name"."""
 
@@ -118,16 +133,14 @@ class Installed:
     """A zone that holds a majority while another is available."""
     backup: Sequence[Document] | Unknown = ()
     """The PVC and the CronJob of scheduled backups, if they exist and may be listed."""
-    namespaces: Mapping[str, int] | Unknown = Unknown("they were not listed")
-    """When each namespace of the cluster was created, in ms since the epoch."""
     client_priorities: Mapping[str, int] | Unknown = Unknown("the pods were not listed")
     """The priority of each injected pod of this store, by "namespace/pod"."""
     failed_creations: Sequence[Document] | Unknown = ()
     """The FailedCreate Events of all namespaces."""
     preemptions: Sequence[Document] | Unknown = ()
     """The Preempted Events in the store's namespace."""
-    readers: Collection[Reader] | Unknown = Unknown("the pods were not listed")
-    """The workloads that replace Secrets, and get every other granted secret too."""
+    next_pods: Sequence[NextPods] | Unknown = ()
+    """What this version would do with each workload. Empty once the store is upgraded."""
     running_pods: Sequence[RunningPod] | Unknown = ()
     """The injected pods whose sidecar must be connected."""
     cut_off: Mapping[str, str] = field(default_factory=dict)

@@ -13,12 +13,10 @@ from raftsafe.cli.doctor.checks import (
     installation,
     kms,
     machines,
-    namespaces,
     network,
     nodes,
     pods,
     quotas,
-    readers,
     restart,
     reveal,
     rotations,
@@ -26,6 +24,7 @@ from raftsafe.cli.doctor.checks import (
     storage,
     swap,
     updates,
+    upgrade,
     workloads,
 )
 from raftsafe.cli.doctor.facts import Facts, Unknown
@@ -69,8 +68,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     machines.spread,
     swap.swap,
     storage.backups,
-    namespaces.namespaces,
-    readers.readers,
+    upgrade.upgrade,
     reveal.reveal,
 )
 """All checks, ordered so that a cause is reported before its effects."""

@@ -15,7 +15,7 @@ SHARED_INSTALLED = {
 }
 # No check lists these. Checks count them, or look up in them the pods and secrets of facts that are limited.
 UNLISTED_FACTS = {"versions", "verdicts"}
-UNLISTED_INSTALLED = {"blocking_policies", "injected_pods", "census", "namespaces"}
+UNLISTED_INSTALLED = {"blocking_policies", "injected_pods", "census"}
 
 
 def left_whole(before, after) -> set[str]:

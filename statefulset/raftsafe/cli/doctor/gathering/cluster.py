@@ -4,18 +4,15 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from raftsafe.cli.doctor.facts import Unknown
-from raftsafe.client.advice import unrequested
 from raftsafe.client.rollouts.cut_off import RunningPod
 from raftsafe.control.injector.patch import INJECTED
 from raftsafe.install.installation import delivery_address
-from raftsafe.kube import pod_status
 from raftsafe.kube.budget import Budget
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.kube.pod_summary import of_event
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.documents import Document
 from raftsafe.model.kube.pod import decode
-lazy from raftsafe.kube.api import NAMES_ONLY
 
 if TYPE_CHECKING:
     from raftsafe.kube.api import Api
@@ -24,12 +21,10 @@ if TYPE_CHECKING:
 def read(api: Api, namespace: str, budget: Budget | None = None) -> dict[str, Any]:
     """Return these fields of `Installed`. Each is Unknown if its list fails."""
     budget = budget or Budget()
-    clients = _or_unknown("pods of all namespaces", lambda: _clients(api, namespace, budget))
-    priorities, readers, running = clients if isinstance(clients, tuple) else (clients, clients, clients)
+    clients = _or_unknown("pods of all namespaces", lambda: _clients(api, namespace))
+    priorities, running = clients if isinstance(clients, tuple) else (clients, clients)
     return {
-        "namespaces": _or_unknown("namespaces", lambda: _namespaces(api)),
         "client_priorities": priorities,
-        "readers": readers,
         "running_pods": running,
         "failed_creations": _or_unknown(
             "events", lambda: _events(api, kube_paths.EVENTS.everywhere(), "FailedCreate", "load", budget)
@@ -49,29 +44,17 @@ def _or_unknown(description: str, query: Callable[[], object]) -> object:
         return Unknown(str(error), unavailable=True)
 
 
-def _namespaces(api: Api) -> dict[str, int]:
-    listed = (item["metadata"] for item in api.items(kube_paths.NAMESPACES.everywhere(), accept=NAMES_ONLY))
-    return {metadata["name"]: pod_status.ms(metadata.get("creationTimestamp")) for metadata in listed}
-
-
-def _clients(
-    api: Api, namespace: str, budget: Budget
-) -> tuple[dict[str, int], set[unrequested.Reader], list[RunningPod]]:
-    """Return the priority of each of the store's injected pods, the readers among their workloads, and the pods that
-    must be connected.
-    """
+def _clients(api: Api, namespace: str) -> tuple[dict[str, int], list[RunningPod]]:
+    """Return the priority of each of the store's injected pods, and the pods that must be connected."""
     address = delivery_address(namespace)  # a cluster may have several stores
     priorities = {}
     running = []
-    readers: set[unrequested.Reader] = set()
     # Small pages, because whole pods are large, and another list of them is read at the same time.
     for listed in api.items(kube_paths.PODS.everywhere(), labelSelector=INJECTED, limit="100"):
         if address in str(listed.get("spec")) and not (pod := decode(listed)).status.has_ended:
             priorities[f"{pod.metadata.namespace}/{pod.metadata.name}"] = pod.spec.priority
-            new = unrequested.readers([pod], namespace) - readers
-            readers |= {each for each in new if budget.admits("readers", pod.metadata.namespace, each)}
             running.append(RunningPod.of(pod, namespace))
-    return priorities, readers, list(filter(None, running))
+    return priorities, list(filter(None, running))
 
 
 def _events(api: Api, path: str, reason: str, check: str, budget: Budget) -> list[Document]:

@@ -56,23 +56,6 @@ def test_complete_installation_is_healthy(doctor: Any) -> None:
     assert "you may see the store" in checks["access"][0]["what"]
 
 
-@pytest.mark.slow
-def test_the_steps_for_retiring_a_namespace_leave_nothing(doctor: Any, api: ApiServer, make_safe: Any) -> None:
-    safe = make_safe()
-    safe.env = {"PATH": safe.env["PATH"], "KUBECONFIG": str(api.kubeconfig("k", {"token": "good-token"})), **safe.alone}
-    placed(api.cluster, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}})
-    for name in ("preview/db", "preview/old", "shop/db"):
-        assert safe("put", name, "--for", "preview/web", stdin=b"value").code == 0
-    assert safe("delete", "preview/old").code == 0
-    names = safe("list", "-n", "preview", "-o", "name").text.split()
-    assert safe("purge", "--yes", *names).code == 0
-    code, checks, _ = doctor()
-    (finding,) = checks["namespaces"]
-    assert (code, finding["level"]) == (0, "warn")
-    assert safe(*finding["remedy"].split("`")[1].split()[1:]).code == 0
-    assert doctor()[1]["namespaces"][0]["level"] == "ok"
-
-
 def test_each_problem_in_the_cluster_is_found(doctor: Any, api: ApiServer) -> None:
     other = base64.b64encode(trustme.CA().cert_pem.bytes()).decode()
     hook = ("admissionregistration.k8s.io", "mutatingwebhookconfigurations", "", "raftsafe")

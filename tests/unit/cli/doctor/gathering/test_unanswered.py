@@ -136,7 +136,6 @@ def test_dry_run_waits_longer_than_a_read(cluster, monkeypatch):
     [
         "/apis/batch/v1/namespaces/shop/cronjobs",
         "/apis/apps/v1/namespaces/raftsafe/statefulsets/safe",
-        "/api/v1/namespaces",
     ],
 )
 def test_plain_doctor_tells_an_outage_from_a_missing_permission(cluster, path):

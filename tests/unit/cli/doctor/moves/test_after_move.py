@@ -5,13 +5,13 @@ from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
+from raftsafe.client.advice.unrequested import Reader
 
 from raftsafe.cli.commands.doctor import doctor
 from raftsafe.cli.doctor import scope
 from raftsafe.cli.doctor.facts import Unknown
 from raftsafe.cli.doctor.findings import examine
 from raftsafe.cli.doctor.moves.scene import LiveSecret
-from raftsafe.client.advice.unrequested import Reader
 from raftsafe.kube.secret_writers import Writer
 
 from ..documents import WEB, manifest, problems, secret
@@ -40,10 +40,10 @@ def test_team_is_told_what_it_may_do_in_its_namespace():
     assert (access.level, access.what) == ("ok", "in the namespace shop, you may put; not see the store")
 
 
-@pytest.mark.parametrize(("namespace", "levels"), [("shop", set()), ("pay", {"FAIL", "warn"})])
+@pytest.mark.parametrize(("namespace", "levels"), [("shop", set()), ("pay", {"FAIL"})])
 def test_namespace_leaves_out_the_troubles_of_others(namespace, levels):
-    troubled = installed(not_injected=["pay/web"], namespaces={"shop": 0, "pay": 0})
-    found = facts(installed=troubled, secrets=[secret("pay/db", grants=["gone/web", "pay/web"])])
+    troubled = installed(not_injected=["pay/web"])
+    found = facts(installed=troubled)
     assert {each.level for each in examine(scope.only_in(namespace, found))} - {"ok", "skipped"} == levels
 
 
