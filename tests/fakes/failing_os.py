@@ -4,12 +4,13 @@ import errno
 import os
 
 from raftsafe.sidecar.files import generations as files_module
+from raftsafe.sidecar.files import snapshots
 from raftsafe.sidecar.files import tree as tree_module
 
 
 def calls(monkeypatch, through):
     """Make the sidecar's file code use these calls."""
-    for module in (files_module, tree_module):
+    for module in (files_module, snapshots, tree_module):
         monkeypatch.setattr(module, "os", through)
 
 
@@ -52,6 +53,15 @@ class Full:
         return os.write(descriptor, data)
 
     def unlink(self, path):
-        found = os.lstat(path)
+        self.room += _pages(path)
         os.unlink(path)
-        self.room += found.st_nlink == 1 and found.st_size > 0 and not os.path.islink(path)
+
+    def rename(self, old, new):
+        self.room += os.path.lexists(new) and _pages(new)
+        os.rename(old, new)
+
+
+def _pages(path):
+    """Return the pages that only this name holds."""
+    found = os.lstat(path)
+    return found.st_nlink == 1 and found.st_size > 0 and not os.path.islink(path)

@@ -110,7 +110,7 @@ class Cluster(DevCluster):
             link = self.workloads[pod].mount / "..data"
             folder, found = link.resolve(), {}
             with contextlib.suppress(FileNotFoundError):
-                for path in folder.rglob("*"):
+                for path in folder.rglob("*", recurse_symlinks=True):
                     name = str(path.relative_to(folder))
                     if path.is_file() and not name.startswith("..") and name.partition("/")[0] not in left_out:
                         found[name] = path.read_bytes()

@@ -2,7 +2,7 @@
 
     <root>/..g7/                 a generation: directory 0755, files 0444, and ..manifest.json
     <root>/..data -> ..g7        the current generation; replaced by renaming ..data_tmp over it
-    <root>/db -> ..data/db       what the application opens
+    <root>/db -> ..data/db       what the application opens; snapshots.py lets it watch a directory
 
 An application therefore never sees half a file, or fields from two generations. This is the kubelet's layout, which
 programs that watch mounted secrets already understand. Writing follows no link, and replaces only what the sidecar
@@ -31,11 +31,11 @@ from typing import Final, Protocol
 from raftsafe.sidecar.files import in_use, manifest, tree
 from raftsafe.sidecar.files.inventory import FilesUpdate
 from raftsafe.sidecar.files.manifest import Manifest
-from raftsafe.sidecar.files.tree import DATA, STATUS_TMP, WriteError, to_write_error
+from raftsafe.sidecar.files.snapshots import Contents, File, Snapshots
+from raftsafe.sidecar.files.tree import DATA, DATA_TMP, STATUS_TMP, WriteError, to_write_error
 from raftsafe.sidecar.wire import reasons
 from raftsafe.sidecar.wire.messages import Secret
 
-DATA_TMP: Final = "..data_tmp"
 GENERATION: Final = re.compile(r"\.\.g([0-9]{1,18})")
 MAX_SUPERSEDED: Final = 4
 """Superseded generations that may wait for sweep(). They share unchanged files through hard links."""
@@ -95,7 +95,8 @@ class Generations:
         self.view = view
         """The other directories that show these files, or None if the pod has none."""
         self._mode = file_mode
-        self._group = file_group
+        # An application that has a view cannot see the generations, and so watches nothing in them.
+        self._snapshots = Snapshots(root, file_group, uses_slots=view is None)
         self._current = ""
         """The name of the current generation, or "" if there is none."""
         self._last_number = 0
@@ -118,6 +119,7 @@ class Generations:
         directory cannot be read.
         """
         self._current = self._find_current()
+        self._snapshots.recover(self._current)
         self._remove_leftovers()
         saved = (manifest.load(self._path(self._current)) if self._current else None) or Manifest()
         secrets = {
@@ -259,7 +261,7 @@ class Generations:
         self._superseded = [name for name in self._superseded if name not in swept]
         if self.view is not None:
             self.view.sweep(swept)
-        remaining = [name for name in swept if not tree.remove(self._path(name))]
+        remaining = [name for name in swept if not self._snapshots.remove(name)]
         return not remaining
 
     # -- the steps of a write: a crash after any of them leaves a complete generation current -----------------
@@ -303,6 +305,7 @@ class Generations:
         self.changed = changed
         self.notification_pending = notification_pending
         yield
+        self._snapshots.announce(self._current)
         yield from self._remove_obsolete()
 
     def _without_former_trials(self, after: Manifest) -> Manifest:
@@ -347,7 +350,7 @@ class Generations:
         created_links = [DATA_TMP]
         hold_marker = self._first_marker if after.trials and not self.manifest.complete else self.hold_marker
         try:
-            yield from self._build(self._path(generation), after, changes, rendered)
+            yield from self._build(generation, after, self._list_files(after, changes, rendered))
             if notification_pending:
                 tree.write(f"{self._path(generation)}/{manifest.NOTIFICATION_PENDING}", b"", 0o444)
                 yield
@@ -364,7 +367,7 @@ class Generations:
             for name in created_links:
                 with contextlib.suppress(OSError):
                     os.unlink(self._path(name))
-            tree.remove(self._path(generation))
+            self._snapshots.remove(generation)
             self._reset_view()
             raise to_write_error(error, self._root) from None
         # The new generation is now current, so nothing below may raise.
@@ -373,24 +376,10 @@ class Generations:
         self._current = generation
         self.hold_marker = hold_marker
 
-    def _build(
-        self,
-        base: str,
-        after: Manifest,
-        changes: Mapping[str, Secret | None],
-        rendered: Mapping[str, RenderedFile],
-    ) -> Iterator[None]:
-        """Create the directory `base` with the files, the manifest and, for a complete set, the marker file."""
-        tree.make_directory(base, self._group)
-        yield
-        created_directories: set[str] = set()
-        for path, content, mode in self._list_files(after, changes, rendered):
-            yield from self._create_parents(base, path, created_directories)
-            if isinstance(content, bytes):
-                tree.write(f"{base}/{path}", content, mode, self._group)
-            else:
-                self._carry_over(content, f"{base}/{path}")
-            yield
+    def _build(self, generation: str, after: Manifest, contents: Contents) -> Iterator[None]:
+        """Create a generation with the files, the manifest and, for a complete set, the marker file."""
+        base = self._path(generation)
+        yield from self._snapshots.build(generation, self._current, contents)
         tree.write(f"{base}/{manifest.FILE}", manifest.encode(after), 0o444)
         yield
         if after.complete:
@@ -399,40 +388,18 @@ class Generations:
 
     def _list_files(
         self, after: Manifest, changes: Mapping[str, Secret | None], rendered: Mapping[str, RenderedFile]
-    ) -> Iterator[tuple[str, bytes | str, int]]:
-        """Yield (path, content, mode) for each file of the next generation.
-
-        The content is the new bytes or, for an unchanged file, its path in the current generation.
-        """
+    ) -> Contents:
+        """Return the files of the next generation."""
+        contents: dict[str, File | str] = {}
         for name, entry in after.secrets.items():
             secret = changes.get(name)
             current_paths = {} if secret else dict(self.manifest.secrets[name].files())
             for field_name, path in entry.files():
-                yield path, secret.fields[field_name] if secret else current_paths[field_name], self._mode
+                contents[path] = File(secret.fields[field_name], self._mode) if secret else current_paths[field_name]
         for path, file in rendered.items():
-            content = path if file.data is None else file.data
-            yield path, content, self._mode if file.mode is None else file.mode
-
-    def _create_parents(self, base: str, path: str, created: set[str]) -> Iterator[None]:
-        """Create the parent directories of `path` below `base`, skipping those in `created` and adding to it.
-
-        Like every part of `steps`, it yields after each change to the file system, so that tests can simulate a crash
-        there.
-        """
-        parent = ""
-        for part in path.split("/")[:-1]:
-            parent = f"{parent}/{part}"
-            if parent not in created:
-                tree.make_directory(base + parent, self._group)
-                created.add(parent)
-                yield
-
-    def _carry_over(self, path: str, target: str) -> None:
-        """Link an unchanged file of the current generation to `target`. Raises WriteError if it is missing."""
-        try:
-            tree.link_or_copy(f"{self._path(self._current)}/{path}", target, self._group)
-        except FileNotFoundError:
-            raise WriteError(reasons.WRITE_FAILED, f"{path} was removed by another process", damaged=True) from None
+            mode = self._mode if file.mode is None else file.mode
+            contents[path] = path if file.data is None else File(file.data, mode)
+        return contents
 
     def _remove_obsolete(self) -> Iterator[None]:
         """Remove the links to files that no longer exist, and the superseded generations above the limit."""
@@ -466,10 +433,7 @@ class Generations:
                 tree.discard(f"{base}/{path}")
         except OSError as error:
             raise to_write_error(error, self._root) from None
-        for entry in entries:
-            with contextlib.suppress(OSError):
-                # This fails harmlessly for a secret that was one file, and not a directory.
-                os.rmdir(f"{base}/{entry.path}")
+        self._snapshots.announce_everywhere()
         rendered = {path: checksum for path, checksum in self.manifest.rendered.items() if path not in paths}
         self.manifest = self._reduce_manifest(self.manifest, secrets, rendered)
         self._reset_view()
@@ -516,7 +480,7 @@ class Generations:
             if match and entry.is_dir(follow_symlinks=False):
                 self._last_number = max(self._last_number, int(match[1]))
                 if entry.name != self._current:
-                    tree.remove(entry.path)
+                    self._snapshots.remove(entry.name)
             elif entry.name in (DATA_TMP, STATUS_TMP) or tree.is_dangling_link(self._root, entry.name):
                 with contextlib.suppress(OSError):
                     os.unlink(entry.path)

@@ -12,22 +12,15 @@ import contextlib
 import os
 import stat
 from collections.abc import Iterable, Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgpack
 
 from raftsafe.sidecar.files import tree
-from raftsafe.sidecar.files.tree import DATA
+from raftsafe.sidecar.files.snapshots import File, Snapshots
+from raftsafe.sidecar.files.tree import DATA, DATA_TMP, WriteError
 
 _COPY_PREFIX: Final = "..g"
-
-
-class File(NamedTuple):
-    data: bytes
-    mode: int
-
-    def __repr__(self) -> str:
-        return f"File({len(self.data)} bytes, mode {self.mode:04o})"
 
 
 Files = Mapping[str, File]
@@ -53,14 +46,20 @@ class Mirror:
 
     The links of `required_paths` stay while their files are absent. The kubelet then fails to start a container that
     mounts one as a subPath, instead of creating a directory in its place. `mount_points` are empty directories, which
-    the runtime could not create in a read-only mount.
+    the runtime could not create in a read-only mount. `uses_slots` lets programs watch subdirectories too.
     """
 
     def __init__(
-        self, path: str, group: int | None = None, required_paths: Iterable[str] = (), mount_points: Iterable[str] = ()
+        self,
+        path: str,
+        group: int | None = None,
+        required_paths: Iterable[str] = (),
+        mount_points: Iterable[str] = (),
+        uses_slots: bool = False,
     ) -> None:
         self.path = path
         self._group = group
+        self._snapshots = Snapshots(path, group, uses_slots=uses_slots)
         self._permanent_links = _top_level_names(required_paths)
         self._mount_points = tuple(mount_points)
 
@@ -76,49 +75,45 @@ class Mirror:
         """
         current = self._current()
         unchanged = {path for path, file in files.items() if current and self._has(f"{current}/{path}", file)}
-        if current and unchanged == files.keys() == self._paths(current):
+        if current and unchanged == files.keys() == self._snapshots.paths(current):
             return ""
         copy = f"{generation or _COPY_PREFIX}-{os.urandom(4).hex()}"  # a generation may be shown again
-        base = f"{self.path}/{copy}"
+        contents = {path: path if path in unchanged and not rewrite else file for path, file in files.items()}
         try:
-            tree.make_directory(base, self._group)
-            for path, file in files.items():
-                tree.make_directories(os.path.dirname(f"{base}/{path}"), self._group)
-                if path in unchanged and not rewrite:
-                    tree.link_or_copy(f"{self.path}/{current}/{path}", f"{base}/{path}", self._group)
-                else:
-                    tree.write(f"{base}/{path}", file.data, file.mode, self._group)
-        except OSError:
-            tree.remove(base)
+            tree.run_steps(self._snapshots.build(copy, current, contents))
+        except OSError, WriteError:
+            self.remove(copy)
             raise
         return copy
 
     def switch(self, copy: str) -> str:
         """Make a prepared copy current, and return the name of the previous one, or "". "" only repairs the links."""
         previous = self._current()
-        present = _top_level_names(self._paths(copy or previous))
+        present = _top_level_names(self._snapshots.paths(copy or previous))
         links = (present | self._permanent_links) - _top_level_names(self._mount_points)
         links = {name for name in links if not self._is_kubelets_directory(name)}
         tree.run_steps(tree.make_links(self.path, links, []))
         if copy:
-            tree.discard(temporary := f"{self.path}/{DATA}_tmp")
+            tree.discard(temporary := f"{self.path}/{DATA_TMP}")
             os.symlink(copy, temporary)
             os.rename(temporary, f"{self.path}/{DATA}")
+            self._snapshots.announce(copy)
         tree.run_steps(tree.remove_other_links(self.path, links))
         return previous if copy else ""
 
     def touch(self, copy: str) -> None:
         """Give all files of a copy the current time."""
-        for path in self._paths(copy):
+        for path in self._snapshots.paths(copy):
             os.utime(f"{self.path}/{copy}/{path}")
 
     def remove(self, copy: str) -> None:
         """Remove one copy. This never raises."""
-        tree.remove(f"{self.path}/{copy}")
+        self._snapshots.remove(copy)
 
     def remove_copies(self, *, keep_current: bool) -> None:
         """Remove all copies, or all but the current one. This never raises."""
         kept = self._current() if keep_current else ""
+        self._snapshots.recover(kept)
         with contextlib.suppress(OSError):
             for name in os.listdir(self.path):
                 if name.startswith(_COPY_PREFIX) and name != kept:
@@ -133,10 +128,6 @@ class Mirror:
             return read(f"{self.path}/{path}") == file
         except OSError:
             return False
-
-    def _paths(self, copy: str) -> set[str]:
-        base = f"{self.path}/{copy}"
-        return {f"{parent}/{name}".removeprefix(f"{base}/") for parent, _, names in os.walk(base) for name in names}
 
     def _is_kubelets_directory(self, name: str) -> bool:
         """Return whether the kubelet has created a directory of this name, for a missing optional subPath.

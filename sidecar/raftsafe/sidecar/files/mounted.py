@@ -29,7 +29,7 @@ class MountedDirectories:
         self._modes = {render_rules.variables_path(name): mode for name in restricted}
         self._root = root
         self._private = frozenset(replaced.private)
-        self._ordinary = Mirror(replaced.files, group)
+        self._ordinary = Mirror(replaced.files, group, uses_slots=True)
         self._bundles: dict[str, Mirror] = {}
         """The directory of each bundle, by the bundle's path in a generation."""
         for name, volume in replaced.volumes.items():

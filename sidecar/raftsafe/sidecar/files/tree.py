@@ -15,6 +15,8 @@ from typing import Any, Final, Protocol
 from raftsafe.sidecar.wire import reasons
 
 DIRECTORY_MODE: Final = 0o755
+_UNFINISHED_MODE: Final = 0o300
+"""The mode of a new directory. It tells one that a crash has left without its group and mode from any other."""
 NO_SPACE_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.ENOMEM})
 """The error numbers that mean that the volume is full."""
 _CREATE_FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -88,7 +90,11 @@ def make_directory(path: str, group: int | None = None) -> None:
     """Create a directory with mode 0755, whatever the umask. An inherited setgid bit stays, because fsGroup relies on
     it.
     """
-    os.mkdir(path, 0o700)
+    os.mkdir(path, _UNFINISHED_MODE)
+    _finish_directory(path, group)
+
+
+def _finish_directory(path: str, group: int | None) -> None:
     if group is not None:
         os.chown(path, -1, group)
     os.chmod(path, DIRECTORY_MODE | os.stat(path).st_mode & stat.S_ISGID)
@@ -99,6 +105,8 @@ def make_directories(path: str, group: int | None = None) -> None:
     if not os.path.isdir(path):
         make_directories(os.path.dirname(path), group)
         make_directory(path, group)
+    elif os.stat(path).st_mode & 0o777 == _UNFINISHED_MODE:
+        _finish_directory(path, group)
 
 
 def link_or_copy(old: str, new: str, group: int | None) -> None:
@@ -133,6 +141,7 @@ def remove(path: str) -> bool:
 # -- links ---------------------------------------------------------------------------------------------------------
 # The links that an application opens, `db -> ..data/db`: one for each secret or namespace in the volume.
 DATA: Final = "..data"
+DATA_TMP: Final = "..data_tmp"
 
 
 def is_our_link(root: str, name: str) -> bool:

@@ -9,7 +9,8 @@ The kubelet's rules are in MakePayload (pkg/volume/secret) and makeEnvironmentVa
 
 from collections.abc import Iterator
 
-from raftsafe.sidecar.files.mirror import File, Files, pack
+from raftsafe.sidecar.files.mirror import Files, pack
+from raftsafe.sidecar.files.snapshots import File
 from raftsafe.sidecar.render.formats import Fields, RenderError, Secrets, check_variable
 from raftsafe.sidecar.settings.render_rules import RenderRule
 from raftsafe.sidecar.settings.replacement import VALUES_FILE, Variables, VariableSource, Volume, VolumeSource

@@ -36,7 +36,7 @@ def expected(secrets):
 def inside(root):
     """Everything in the generation in force."""
     found = {}
-    for folder, _, names in os.walk(root / "..data"):
+    for folder, _, names in os.walk(root / "..data", followlinks=True):
         for name in names:
             path = Path(folder) / name
             if not name.startswith(".."):
@@ -101,3 +101,5 @@ def run(root, history):
         assert {name for name in os.listdir(root) if not name.startswith("..")} == tops
     files.sweep()
     assert sum(name.startswith("..g") for name in os.listdir(root)) <= 1
+    kept = [path.read_bytes() for path in root.rglob("*") if path.is_file() and not path.name.startswith("..")]
+    assert set(kept) == set(expected(now).values()), "an earlier value is still in the volume"

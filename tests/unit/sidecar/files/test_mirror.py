@@ -7,7 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftsafe.sidecar.files import mirror
-from raftsafe.sidecar.files.mirror import File, Mirror
+from raftsafe.sidecar.files.mirror import Mirror
+from raftsafe.sidecar.files.snapshots import File
 
 PATHS = st.sampled_from(["a", "b", ".hidden", "a/b", "dir/a", "dir/deep/a", "dir"])
 FILES = st.dictionaries(PATHS, st.builds(File, st.binary(max_size=2), st.sampled_from([0o400, 0o644, 0o755]))).filter(
@@ -24,10 +25,10 @@ def visible(directory):
 
 
 @settings(max_examples=50)
-@given(st.lists(FILES, min_size=1, max_size=4))
-def test_any_sequence_of_file_sets(sets):
+@given(st.lists(FILES, min_size=1, max_size=4), st.booleans())
+def test_any_sequence_of_file_sets(sets, uses_slots):
     with tempfile.TemporaryDirectory() as root:
-        directory, before = Mirror(f"{root}/volume"), None
+        directory, before = Mirror(f"{root}/volume", uses_slots=uses_slots), None
         directory.create()
         for number, files in enumerate(sets):
             copy = directory.prepare(f"..g{number}", mirror.unpack(mirror.pack(files)))
