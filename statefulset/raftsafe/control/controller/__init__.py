@@ -5,6 +5,7 @@ restarting/   restarts workloads that read their secrets only at startup
 pod_events/   records Events on pods that have a problem
 quorum/       protects the store's quorum from evictions and updates
 replacement/  replaces lost members
+namespaces/   revokes the grants of deleted namespaces
 run.py        starts the process; loop.py runs tasks.py on the replica that holds lease.py
 webhook.py    keeps the webhook configurations, as bundle.py and services.py keep CA bundles and Services
 trouble.py    finds the problems that become Events, and event_schedule.py paces those

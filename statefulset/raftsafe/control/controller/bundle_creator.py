@@ -10,6 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
 from raftsafe.control.controller import bundle
+from raftsafe.control.controller.namespaces.deletions import inherits_grants
+from raftsafe.install.installation import NAMESPACE
 from raftsafe.kube.api import Api
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.model.kube import kube_paths
@@ -27,11 +29,14 @@ _log = logging.getLogger("safe-control.webhook")
 
 
 class BundleCreator:
-    """Creates missing bundles. `ca` returns the store's CA, and may block or raise UnavailableError."""
+    """Creates missing bundles for the store in `store_namespace`. `ca` returns its CA, and may block or raise
+    UnavailableError.
+    """
 
-    def __init__(self, api: Api, ca: Callable[[], str]) -> None:
+    def __init__(self, api: Api, ca: Callable[[], str], store_namespace: str = NAMESPACE) -> None:
         self._api = api
         self._ca = ca
+        self._store_namespace = store_namespace
         self._threads = ThreadPoolExecutor(_THREADS, "bundles")
         self._checks: dict[str, asyncio.Future[None]] = {}
 
@@ -48,9 +53,11 @@ class BundleCreator:
     def _create_if_missing(self, namespace: str) -> None:
         path = kube_paths.CONFIG_MAPS.within(namespace)
         try:
-            if self._api.get(kube_paths.below(path, bundle.BUNDLE)) is None and self._api.create(
-                path, bundle.bundle(self._ca())
-            ):
+            if self._api.get(kube_paths.below(path, bundle.BUNDLE)) is not None:
+                return
+            if inherits_grants(self._api, self._store_namespace, namespace):
+                return
+            if self._api.create(path, bundle.bundle(self._ca())):
                 _log.info("CA bundle published to %s", namespace)
         except (UnavailableError, ForbiddenError) as error:
             _log.warning("cannot publish the CA bundle to %s, so a new pod may wait for it: %s", namespace, error)

@@ -99,7 +99,7 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
     member_store = Store(connection, settings.each_server, unreachable.STORE_TIMEOUT_SECONDS, pod_ips)
     disruptions = DisruptionCheck(api, member_store, settings.namespace)
     authority = functools.partial(_read_store_ca, api, settings)
-    bundles = BundleCreator(api, authority)
+    bundles = BundleCreator(api, authority, settings.namespace)
     access = ApiAccess()
     webhook = WebhookServer(
         injector,

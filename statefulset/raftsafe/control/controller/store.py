@@ -3,7 +3,7 @@ node knows only its own.
 """
 
 import dataclasses
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -18,7 +18,7 @@ from raftsafe.model.api import routes
 from raftsafe.model.api.answers import Canary, LoginRisks, Secret, Sidecar
 from raftsafe.model.api.answers_cluster import Status
 from raftsafe.model.api.answers_consumers import Consumers
-from raftsafe.model.api.queries import ApplyQuery
+from raftsafe.model.api.queries import MAX_PAGE, ApplyQuery, ListQuery
 from raftsafe.model.api.requests import Apply, Declared, Nothing, Request
 from raftsafe.model.api.routes import Route
 
@@ -127,6 +127,11 @@ class Store:
         addresses = {urlsplit(url).hostname or "": pod_ips[node] for node, url in urls.items() if node in pod_ips}
         servers = tuple(dict.fromkeys(urls.values()))
         return Client(dataclasses.replace(self._connection, servers=servers, addresses=addresses), self._timeout)
+
+    def secrets(self) -> Iterator[Secret]:
+        """Yield every secret, also the deleted ones. This does not wait for an unavailable store."""
+        for page in self._client.pages(ListQuery(limit=MAX_PAGE)):
+            yield from page.data.secrets
 
     def canaries(self) -> dict[str, Canary]:
         """Return the canaries by secret. This does not wait for an unavailable store, so that other tasks can run."""

@@ -19,6 +19,7 @@ from typing import Final
 
 from raftsafe.client.errors import UNAVAILABLE, ClientError
 from raftsafe.control.controller import bundle, canary_poll
+from raftsafe.control.controller.namespaces.deletions import NAMESPACES, Deletions, inherits_grants
 from raftsafe.control.controller.pod_events.events import PODS, PodEvents
 from raftsafe.control.controller.pod_events.pod_memory import PodMemory
 from raftsafe.control.controller.quorum.disruptions import DisruptionCheck
@@ -83,6 +84,7 @@ class PeriodicTask(enum.StrEnum):
     CRASHES = "crashes"
     LOGINS = "logins"
     SERVICES = "services"
+    NAMESPACES = "namespaces"
 
 
 Task = SecretTask | BundleTask | PeriodicTask
@@ -97,6 +99,8 @@ _REPORT_SECONDS: Final = 0.3
 """How long sidecars take to report that a canary has ended."""
 _EDITS_SECONDS: Final = 1.0
 """How long new specs of SafeSecrets may keep all other tasks waiting."""
+_NEW_NAMESPACES_SECONDS: Final = 1.0
+"""How long new namespaces are collected before they are recorded. Deleting one takes longer."""
 _LOGINS_RETRY_SECONDS: Final = 15.0
 """The delay after a failed request for the logins at risk, which the store finds by listing pods."""
 _SECRET_PATIENCE_SECONDS: Final = 5.0
@@ -114,8 +118,9 @@ PERIOD_SECONDS: Final = {
     PeriodicTask.CRASHES: 15.0,
     PeriodicTask.LOGINS: 300.0,
     PeriodicTask.SERVICES: 10.0,
+    PeriodicTask.NAMESPACES: 60.0,
 }
-"""The interval of each periodic task. These check state for which there is no watch."""
+"""The interval of each periodic task. These check state for which there is no watch, or whose watch can have gaps."""
 CONFIG_MAPS: Final = kube_paths.CONFIG_MAPS.everywhere()
 
 
@@ -160,6 +165,7 @@ class Tasks:
         self._restart_asked = False
         self._pod_memory = PodMemory()
         self._services = Services(api, namespace, now)
+        self._deletions = Deletions(api, store, namespace)
         self._refusals = Refusals(api, now)
         self._canaries = CanaryEvents(api, store, webhooks)
         self._poll = canary_poll.CanaryPoll(store, now)
@@ -188,6 +194,11 @@ class Tasks:
         yield PODS, self._on_pod_event, {"labelSelector": INJECTED, "accept": JSON}
         # The role allows access only to ConfigMaps with this name.
         yield CONFIG_MAPS, self._on_bundle_event, {"fieldSelector": kube_paths.by_name(bundle.BUNDLE)}
+        yield NAMESPACES, self._on_namespace_event, {}
+
+    def _on_namespace_event(self, event: str, namespace: MutableDocument) -> None:
+        is_leaving = event == "DELETED" or namespace["metadata"].get("deletionTimestamp")
+        self.add(PeriodicTask.NAMESPACES, 0.0 if is_leaving else _NEW_NAMESPACES_SECONDS)
 
     def _on_bundle_event(self, event: str, config_map: MutableDocument) -> None:
         """Queue a check of the CA bundle, and note whether it exists."""
@@ -207,6 +218,8 @@ class Tasks:
         if event == "ADDED":
             namespace = pod["metadata"]["namespace"]
             self.add(BundleTask(namespace), RETRY_SECONDS if namespace in self._has_bundle else 0.0)
+        elif event == "DELETED" and pod["metadata"]["namespace"] in self._deletions.emptying:
+            self.add(PeriodicTask.NAMESPACES)
         self._restart_asked = self._restart_asked or wants_restart(pod["metadata"].get("annotations"))
         self._pod_memory.record(pod_health.observe(pod, time.time_ns() // 1_000_000), deleted=event == "DELETED")
 
@@ -217,6 +230,8 @@ class Tasks:
         metadata = resource["metadata"]
         task = SecretTask(metadata["namespace"], metadata["name"])
         name = f"{task.namespace}/{task.name}"
+        if event == "DELETED" and task.namespace in self._deletions.emptying:
+            self.add(PeriodicTask.NAMESPACES)
         with self._changed:
             if event == "DELETED":
                 self._edits.forget(name)
@@ -275,6 +290,8 @@ class Tasks:
         """
         if task == PeriodicTask.PLANS:
             self.add(task, self._follow_canaries())
+        elif task == PeriodicTask.NAMESPACES:
+            self.add(task, self._follow_namespaces())
         elif isinstance(task, PeriodicTask):
             self.add(task, self._run_periodic(task))
         elif task.namespace not in self._webhooks:
@@ -342,6 +359,14 @@ class Tasks:
             self._restarts.follow_plans(polled.canaries)
         return polled.next_seconds
 
+    def _follow_namespaces(self) -> float:
+        """Revoke the grants of deleted namespaces, and return the seconds until the next check."""
+        try:
+            return 0.0 if self._deletions.reconcile() else PERIOD_SECONDS[PeriodicTask.NAMESPACES]
+        except ForbiddenError as error:
+            self._refusals.on_store(self._namespace, "the grants of deleted namespaces are not revoked", error)
+            raise
+
     def _restore_services(self) -> float:
         """Recreate deleted Services, and return the seconds until the next check."""
         try:
@@ -374,6 +399,8 @@ class Tasks:
         if existing is None:
             if self._members.read_statefulset() is None:
                 return  # the store was uninstalled, and this process ends soon
+            if inherits_grants(self._api, self._namespace, namespace):
+                raise UnavailableError("its pods wait until the grants of the deleted namespace are revoked")
             if self._api.create(path, bundle.bundle(certificate)) is None:
                 # Its content is unknown, so the retry has to check it.
                 raise UnavailableError(f"the CA bundle in {namespace} was created by someone else")

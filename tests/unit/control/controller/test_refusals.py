@@ -35,6 +35,7 @@ DB = {"apiVersion": "raftsafe.io/v1alpha1", "kind": "SafeSecret", "metadata": {"
         (PeriodicTask.WEBHOOK, "PUT", "mutatingwebhook", "StatefulSet safe", "is not kept up to date"),
         (PeriodicTask.MEMBERS, "GET", "pods", "StatefulSet safe", "holds up the update"),
         (PeriodicTask.MACHINES, "GET", "safe-replacement", "StatefulSet safe", "are not replaced"),
+        (PeriodicTask.NAMESPACES, "GET", "safe-namespaces", "StatefulSet safe", "are not revoked"),
     ],
     ids=str,
 )

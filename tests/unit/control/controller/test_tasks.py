@@ -163,7 +163,7 @@ def test_standby_replica_dequeues_deleted_resources(api: Any, tasks: Tasks) -> N
     ended, kind = threading.Event(), ("raftsafe.io", "safesecrets")
 
     def queued() -> set[Any]:
-        return tasks._queue.tasks() | tasks._edited.tasks()
+        return (tasks._queue.tasks() | tasks._edited.tasks()) - {PeriodicTask.NAMESPACES}
 
     for path, seen, query in tasks.watches():
         loop.Watch(Api(in_cluster(*api.found)), path, seen, ended, **query).start()

@@ -5,6 +5,6 @@ installation.py  checks the installed objects; machines.py, capacity.py, network
 swap.py          checks whether the store's containers can be swapped
 reveal.py        checks whether a role that only reads can reveal values
 canaries.py      checks secrets, as do rotations.py, appliers.py, expiry.py and safesecrets.py
-namespaces.py    checks that the namespaces of secrets exist; quotas.py checks their limits
+quotas.py        checks the limits of namespaces
 workloads.py     checks the applications' pods, as do crashes.py, readers.py, old_sidecars.py and restored.py
 """
