@@ -1,14 +1,15 @@
 """What `safe` reports after revoking grants."""
 
 import json
-import resource
+import os
+import subprocess
 import time
 
 import pytest
 
 from raftsafe.cli.commands.grants import classify_revocation
 
-from ....fakes.safe_command import shell
+from ....fakes.safe_command import INSTALLED, shell
 
 
 def test_revocation_is_classified_by_the_remaining_grants():
@@ -38,9 +39,9 @@ def test_put_with_many_grants_takes_linear_time(safe):
     def seconds_to_repeat(count):
         put = ("put", f"a/key-{count}", *(f"--for=team-{number}/web" for number in range(count)))
         assert safe(*put, stdin=b"first").code == 0
-        before = resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime
-        assert safe(*put, stdin=b"second").code == 0
-        return resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime - before
+        before = os.times().children_user
+        subprocess.run([INSTALLED, *put], input=b"second", env=safe.env, capture_output=True, check=True)
+        return os.times().children_user - before
 
     assert seconds_to_repeat(4000) < 10 * seconds_to_repeat(400)
 
