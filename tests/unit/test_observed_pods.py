@@ -8,7 +8,6 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from raftsafe.cli.doctor.moves import charges
-from raftsafe.client.advice import unrequested
 from raftsafe.client.rollouts import census
 from raftsafe.client.rollouts.cut_off import RunningPod
 from raftsafe.kube import pod_health
@@ -116,7 +115,7 @@ def test_one_odd_field_leaves_the_rest_of_a_pod_readable(caplog, path, value):
     decoded, whole = decode(pod), decode(running_pod())
     for part in {"metadata", "spec", "status"} - {path[0]}:
         assert getattr(decoded, part) == getattr(whole, part)
-    for read in (in_node, census.Pod.of, lambda _: RunningPod.of(pod, ""), lambda _: unrequested.readers([pod], "")):
+    for read in (in_node, census.Pod.of, lambda _: RunningPod.of(pod, "")):
         read(pod)
     assert pod_health.observe(pod, 0).name == decoded.metadata.name
     assert not [record for record in caplog.records if record.levelno >= logging.ERROR]

@@ -19,7 +19,6 @@ from urllib3 import HTTPResponse
 
 from raftsafe.cli.doctor import findings
 from raftsafe.cli.doctor.gathering import pods as gather_pods
-from raftsafe.client.advice import unrequested
 from raftsafe.client.errors import ClientError
 from raftsafe.client.rollouts import crashes
 from raftsafe.client.rollouts.cut_off import RunningPod
@@ -306,7 +305,6 @@ def test_doctor_completes_every_check_and_quotes_its_commands(texts, kind):
         blocking_policies=gather_pods.blocking_policies(api, "raftsafe", pending, sidecars),
         not_injected=gather_pods.not_injected(api, "raftsafe"),
         failed_creations=[event_of(texts)],
-        readers=unrequested.readers([pod], ""),
         running_pods=list(filter(None, [RunningPod.of(pod, "")])),
         safesecrets=[{"metadata": pod["metadata"], "status": {"conditions": [condition]}}],
     )

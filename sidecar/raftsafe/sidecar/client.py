@@ -343,7 +343,7 @@ class Client:
         self._stream = stream
         self._dialed_namespace = account_token.namespace
         self._schedule_memory_release()
-        self._session.set_capacity(self._writer.measure_capacity(account_token.namespace))
+        self._session.set_named(self._writer.named(account_token.namespace))
         self._perform_all(
             self._session.on_connected(
                 time.monotonic(), route, account_token.text, account_token.seconds_left(time.time())

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, Final, Protocol
 
-from raftsafe.sidecar.files import in_use, manifest, room
+from raftsafe.sidecar.files import in_use, manifest
 from raftsafe.sidecar.files.generations import Generations, View
 from raftsafe.sidecar.files.inventory import FilesUpdate, SavedState
 from raftsafe.sidecar.files.schedule import FileErrors
@@ -88,8 +88,6 @@ class FileWriter:
             settings.target, settings.file_mode, settings.file_group, _create_view(settings), track_started, marker
         )
         self._renderer = Renderer(settings.render, self.files, settings.private_secrets)
-        self._room = room.UNKNOWN
-        """The capacity that was last reported to a node."""
         self._rendering: asyncio.Task[None] | None = None
         """The task that renders the templates of the update in progress, if any."""
         self._crashes: Crashes | None = None
@@ -175,15 +173,11 @@ class FileWriter:
         """Return which versions the application uses, for the next receipt."""
         return in_use.usage(self._settings, self.files.manifest, own_namespace)
 
-    def measure_capacity(self, own_namespace: str) -> room.VolumeCapacity:
-        """Measure the space for foreign secrets: those from other namespaces that the pod does not name.
-
-        The result is UNKNOWN for a pod that lists all its secrets, because it receives no others.
-        """
+    def named(self, own_namespace: str) -> frozenset[str]:
+        """Return the secrets that the variables and rendered files name, unless the pod lists all its secrets."""
         if self._settings.secrets or not names.is_namespace(own_namespace):
-            return room.UNKNOWN
-        self._room = room.measure(self._settings, own_namespace, self._renderer.named(own_namespace))
-        return self._room
+            return frozenset()
+        return self._renderer.named(own_namespace)
 
     def write(self, update: FilesUpdate, own_namespace: str) -> None:
         """Write the update, at once or after its templates are rendered, and report the result to the listener.
@@ -251,7 +245,7 @@ class FileWriter:
         try:
             swapped = write(stored, own_namespace, plan.rendered, notify)
         except WriteError as error:
-            if smaller := self._smaller_plan(update, plan, error):
+            if smaller := self._smaller_plan(plan, error):
                 self._write_plan(update, own_namespace, smaller)
             else:
                 self._report_failure(update, error)
@@ -276,13 +270,9 @@ class FileWriter:
         unrendered = self._renderer.unrendered(plan)
         self._listener.on_written(update, plan.dropped, swapped, plan.failures, hidden, unrendered)
 
-    def _smaller_plan(self, update: FilesUpdate, plan: RenderPlan, error: WriteError) -> RenderPlan | None:
+    def _smaller_plan(self, plan: RenderPlan, error: WriteError) -> RenderPlan | None:
         """Return a plan with which a running pod gets its secrets although a rendered file does not fit, if any."""
         if error.code != reasons.NO_SPACE or not self.files.manifest.complete:
-            return None
-        # Foreign secrets from a former store give way first. Reporting the failure evicts them.
-        former = self.files.manifest.former_secrets(update.store) - update.changes.keys()
-        if any(map(self._room.is_foreign, former)):
             return None
         return self._renderer.without_largest(plan)
 
@@ -319,26 +309,18 @@ class FileWriter:
     def _needs_notification(self, update: FilesUpdate, own_namespace: str, plan: RenderPlan) -> bool:
         """Return whether the application must be notified of this update.
 
-        A signal or HTTP rule always notifies, but `notify: restart` avoids needless restarts. A pod without `secrets`
-        receives everything that is granted to it. If it has `env` or `render`, only the secrets that those use cause a
-        restart. A foreign secret (see files/room.py) that is only added or removed causes none, but a new value for one
-        does, because the application may use it.
+        A signal or HTTP rule always notifies, but `notify: restart` avoids needless restarts. If a pod without
+        `secrets` has `env` or `render`, only the secrets that those use cause a restart.
         """
         settings = self._settings
         if not in_use.restarts_on_change(settings):
             return True
-        changes = self.files.effective_changes(update.changes)
-        changed = changes.keys()
+        changed = self.files.effective_changes(update.changes).keys()
         if changed and changed <= update.unused:
             return False
         # A pod that lists its secrets is assumed to use all of them.
         if settings.secrets:
             return True
-        has_new_value = any(new is not None and name in self.files.manifest.secrets for name, new in changes.items())
-        same_rules = {path: file.checksum for path, file in plan.rendered.items()} == self.files.manifest.rendered
-        # Foreign secrets were only added or removed.
-        if changed and same_rules and not has_new_value and all(map(self._room.is_foreign, changed)):
-            return False
         # Without `env` or `render`, any secret may be in use. With them, the secrets that they name are.
         if not settings.render or changed & in_use.named_secrets(settings, own_namespace):
             return True

@@ -28,7 +28,7 @@ class Receipts:
         self.unrendered: frozenset[str] = frozenset()
         """The secrets whose current value is missing from a rendered file that should contain it."""
         self.usage = Usage()
-        """The versions that the application started with, and the secrets that are missing or omitted."""
+        """The versions that the application started with, and the secrets that are missing."""
 
     def record_write(
         self, hidden: Mapping[str, str], unrendered: frozenset[str], usage: Usage, *, partial: bool
@@ -63,7 +63,6 @@ class Receipts:
             unrendered=tuple(sorted(self.unrendered)),
             started=self.usage.started,
             missing=self.usage.missing,
-            omitted={name: version for name, (version, _) in (self.usage.omitted or {}).items()},
         )
         versions = self._inventory.current_store_versions()
         placed = {name: version for name, version in versions.items() if name not in self.hidden}
@@ -77,9 +76,6 @@ class Receipts:
         """
         inventory = self._inventory
         application = self._application_state
-        # Secrets of other namespaces are left out if they do not fit into the volume (`inventory.left_out`), or into a
-        # rendered file (`omitted`).
-        omitted = {name: f"{path} cannot contain it" for name, (_, path) in sorted((self.usage.omitted or {}).items())}
         hold = {"held_for": dict(application.held_for), "held": application.held} if application.held else {}
         return {
             "complete": inventory.complete,
@@ -89,8 +85,6 @@ class Receipts:
             "store": inventory.store,
             "former": sorted(inventory.former),
             "missing": {name: inventory.reason_for(name) for name in inventory.missing()},
-            "left_out": dict.fromkeys(inventory.left_out.names, inventory.left_out.why) | omitted,
-            "left_out_count": inventory.left_out.count + len(omitted),
             "render": "; ".join(filter(None, (self._writes.render, *self.hidden.values()))),
             "notify": application.notify,
             "notify_check": application.notify_check,

@@ -31,7 +31,6 @@ from raftsafe.sidecar.actions import (
 )
 from raftsafe.sidecar.files import in_use
 from raftsafe.sidecar.files.inventory import FilesUpdate, Inventory, SavedState
-from raftsafe.sidecar.files.room import VolumeCapacity
 from raftsafe.sidecar.files.schedule import RETRY_SECONDS, FileErrors, WriteSchedule, describe, failed_but_kept
 from raftsafe.sidecar.link.health import CandidateSearch, Heartbeat, Staleness
 from raftsafe.sidecar.link.schedule import FAILOVER_SPREAD_SECONDS, DialSchedule, Route
@@ -78,6 +77,7 @@ class Session:
     def __init__(self, settings: Settings, instance: str, saved: SavedState) -> None:
         self._settings = settings
         self._instance = instance
+        self._named: frozenset[str] = frozenset()
         self._inventory = Inventory(settings.secrets, saved, settings.optional_secrets)
         self._writes = WriteSchedule(self._inventory)
         self._dials = DialSchedule(settings.nodes)
@@ -148,9 +148,9 @@ class Session:
         self._start_deadline(now)
         return self._with_timer(now, [self._dial(now, jitter)])
 
-    def set_capacity(self, room: VolumeCapacity) -> None:
-        """Record the capacity of the volume, which the next HELLO reports."""
-        self._inventory.set_room(room)
+    def set_named(self, named: frozenset[str]) -> None:
+        """Record the secrets that the pod's variables and rendered files name, which the next HELLO reports."""
+        self._named = named
 
     def on_connected(self, now: float, route: Route, token: str, token_seconds_left: float | None) -> list[Action]:
         """Send HELLO after the TLS handshake. `token` expires in `token_seconds_left`, or None if that is unknown."""
@@ -218,8 +218,6 @@ class Session:
             actions = self._update_staleness(now, jitter, message.stale)
         elif isinstance(message, m.Denied):
             actions = self._on_denied(message)
-        elif isinstance(message, m.LeftOut):
-            self._inventory.receive_left_out(message)
         elif isinstance(message, m.Welcome):
             actions = self._on_welcome(now, jitter, message)
         elif isinstance(message, m.Goaway):
@@ -467,9 +465,7 @@ class Session:
             mode=self._settings.mode,
             store=self._inventory.store,
             pinned=in_use.pinned_secrets(self._settings),
-            named=tuple(sorted(self._inventory.room.named)),
-            room=self._inventory.room.bytes,
-            inodes=self._inventory.room.inodes,
+            named=tuple(sorted(self._named)),
             former=tuple(sorted(self._inventory.kept_former_secrets())),
             tries_at_startup=in_use.restarts_on_change(self._settings) and keeps_running,
             notify_kind=self._settings.notify.kind if self._settings.notify else "none",

@@ -104,7 +104,7 @@ def missing_secrets(receipt: Sidecar) -> list[str]:
 def has_no_secret(receipt: Sidecar) -> bool:
     """Return whether a pod asks for whatever it is granted, and has got nothing."""
     names_some = receipt.want or receipt.named or receipt.missing
-    has_other_cause = receipt.error or receipt.former or receipt.left_out
+    has_other_cause = receipt.error or receipt.former
     return not (receipt.placed or names_some or has_other_cause)
 
 
@@ -117,11 +117,6 @@ def uses(receipt: Sidecar, secret: str) -> bool:
     """Return whether an application would use a secret if it were granted. A pod that names no secret may use any."""
     named = receipt.want or receipt.named
     return not named or secret in named
-
-
-def is_foreign(receipt: Sidecar, secret: str) -> bool:
-    """Return whether a secret is from another namespace, and the pod does not name it. Anybody can grant such a one."""
-    return not (secret.startswith(f"{receipt.namespace}/") or secret in receipt.want or secret in receipt.named)
 
 
 def relied_on(receipt: Sidecar) -> dict[str, int]:

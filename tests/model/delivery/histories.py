@@ -22,7 +22,7 @@ GRANTS = ("shop/web",)
 HISTORY = Limits().history
 OBSTACLES = ("", "applier", "no key", "not renderable", "not writable")
 KEY = {"token": b"<token>"}
-PODS = {"named": ("shop/db", True), "own": ("shop/db", False), "foreign": ("other/db", False)}
+PODS = {"named": ("shop/db", True), "own": ("shop/db", False), "quoted": ("other/db", False)}
 
 
 class Pod:
@@ -30,6 +30,7 @@ class Pod:
 
     def __init__(self, world, root, name, is_named):
         self.world, self.root, self.number = world, root, 0
+        self.named = frozenset() if is_named or name.startswith("shop/") else frozenset({name})
         rules = (render_rules.RenderRule("all.json", "json", (name,) if is_named else ()),)
         self.settings = Settings("run", str(root), secrets=(name,) if is_named else (), render=rules)
         self.store, self.is_restored = "first", False
@@ -54,6 +55,7 @@ class Pod:
             instance="1",
             agent=AGENT,
             want=self.settings.secrets,
+            named=self.named,
             have={} if check.is_from_other_store(hello) else have,
             kept=check.kept_secrets(hello),
             inherited=check.inherited_secrets(hello),

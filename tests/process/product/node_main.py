@@ -10,7 +10,6 @@ from pathlib import Path
 
 from raftsafe.node.__main__ import main
 from raftsafe.node.canaries import driver, follow, look, verified
-from raftsafe.node.delivery.volume_budget import VolumeBudget
 from raftsafe.node.rotations import driver as rotations
 from raftsafe.node.store import records, store
 from raftsafe.node.store.plan import Plan
@@ -45,12 +44,6 @@ async def advance_when_allowed(self, record, *more):
             await advance(self, record, *more)
 
 
-def room_of(self, namespace, named, size, *more):
-    """The pod in this namespace has no room for foreign secrets."""
-    make_room(self, namespace, named, 1 if namespace == limits.CROWDED else size, *more)
-
-
-make_room, VolumeBudget.__init__ = VolumeBudget.__init__, room_of
 advance_canary, driver.CanaryDriver._advance = driver.CanaryDriver._advance, look_when_allowed
 commit, driver.CanaryDriver._commit = driver.CanaryDriver._commit, commit_when_allowed
 advance, rotations.RotationDriver._advance = rotations.RotationDriver._advance, advance_when_allowed

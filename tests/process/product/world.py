@@ -75,8 +75,8 @@ class World(DevCluster):
         super().start()
         if self.workloads:
             self._wait_complete(self.add_workload(limits.CHECKED[1]))
-            self.add_workload("crowded", namespace=limits.CROWDED, serviceaccount="web-4")
-            self.crowded = self.workloads.pop("crowded")
+            self.add_workload("stranger", namespace="far", serviceaccount="web-4")
+            self.stranger = self.workloads.pop("stranger")
 
     @property
     def gate(self):
@@ -132,7 +132,9 @@ class World(DevCluster):
 
     def files(self):
         """Pod -> secret -> fields. Each value begins with the name of its secret."""
-        require(not files_in(self.crowded.mount), "room", "a pod got a secret for which it has no room")
+        require(
+            not files_in(self.stranger.mount), "names", "a pod got another namespace's secret that it does not name"
+        )
         return {f"demo/{name}": files_in(pod.mount) for name, pod in self.workloads.items()}
 
     def wait_connected(self):
@@ -208,7 +210,7 @@ def files_in(mount):
     while True:
         folder, found = (mount / "..data").resolve(), {}
         try:
-            for place, _, files in os.walk(folder):
+            for place, _, files in os.walk(folder, followlinks=True):
                 for file in files:
                     if file in ("x", "y", "x.next", "x.previous"):
                         value = Path(place, file).read_text()

@@ -1,5 +1,7 @@
 """A real sidecar, with the settings that the webhook gives a pod that asks for only the secrets that it references."""
 
+import json
+
 import pytest
 
 from raftsafe.sidecar.settings import replacement
@@ -8,8 +10,8 @@ from ..control.injector.webhook import container, env, injected, pod
 
 
 @pytest.mark.parametrize("exists", [True, False])
-@pytest.mark.parametrize(("secrets", "gets_other"), [("(referenced)", False), ("", True)])
-async def test_a_pod_with_only_an_optional_reference_starts_without_other_values(rig, exists, secrets, gets_other):
+@pytest.mark.parametrize("secrets", ["(referenced)", ""])
+async def test_a_pod_with_only_an_optional_reference_starts_without_other_values(rig, exists, secrets):
     asked = pod(
         {"raftsafe.io/replace-secrets": "db", "raftsafe.io/secrets": secrets},
         containers=[{"name": "web", "image": "web:1", "volumeMounts": [{"name": "db", "mountPath": "/db"}]}],
@@ -29,4 +31,18 @@ async def test_a_pod_with_only_an_optional_reference_starts_without_other_values
         SAFE_SECRETS=given.get("SAFE_SECRETS", ""),
     )
     assert await sidecar.wait() == 0
-    assert (bool(rig.holds(b"own-value")), bool(rig.holds(b"other-value"))) == (exists, gets_other)
+    assert (bool(rig.holds(b"own-value")), bool(rig.holds(b"other-value"))) == (exists, False)
+
+
+@pytest.mark.parametrize("exists", [True, False])
+async def test_a_template_can_test_for_an_optional_secret(rig, exists):
+    template = "{{ secret('db') }}{% if 'other/extra' in secrets %} and more{% endif %}"
+    asked = pod({"raftsafe.io/render": json.dumps([{"path": "a", "format": "template", "template": template}])})
+    given = env(container(injected(asked), "raftsafe-sidecar"))
+    node = await rig.node("safe-0")
+    for name in ("shop/db", "shop/admin", *["other/extra"] * exists):
+        node.put(name, 1, {"value": name.encode()})
+    sidecar = await rig.start("init", **{key: given[key] for key in given if key.endswith(("_SECRETS", "_RENDER"))})
+    assert await sidecar.wait() == 0
+    assert (rig.mount / "a").read_text() == "shop/db" + " and more" * exists
+    assert not rig.holds(b"shop/admin")

@@ -460,8 +460,6 @@ class Verdict(Answer, frozen=True, kw_only=True):
     version: Annotated[int, doc("0 if there is no such secret, or its applier has confirmed no version yet.")]
     detail: str
     hint: str
-    pods: Annotated[int, doc("For another namespace's secret: the workload's pods on this node that request it.")] = 0
-    left_out: Annotated[int, doc("How many of them have no room for it.")] = 0
 
 
 class Explained(Answer, frozen=True, kw_only=True):
@@ -501,7 +499,6 @@ class Sidecar(Pod, frozen=True, kw_only=True):
     named: Annotated[
         tuple[str, ...], doc("If `want` is empty: the secrets that its variables and files refer to.")
     ] = ()
-    left_out: Annotated[int, doc("How many secrets from other namespaces do not fit in it.")] = 0
     error: Annotated[str, doc("A stable code; empty if there is no error.")]
     stale: bool
     left: Annotated[bool, doc("It shut down cleanly.")]
@@ -539,7 +536,7 @@ class Standing(Pod, frozen=True, kw_only=True):
         str,
         doc(
             "Empty if its files have the version it should have. Otherwise behind, ahead, stale, disconnected, "
-            "render_failed, no_space, write_failed, left_out, not_granted, not_yet_valid or expired."
+            "render_failed, no_space, write_failed, not_granted, not_yet_valid or expired."
         ),
     ]
     detail: str

@@ -34,7 +34,6 @@ class Consumer(Answer, frozen=True, kw_only=True):
     ] = ""
     named_fields: Annotated[tuple[str, ...], doc("The fields that it refers to by name.")] = ()
     gets_all_fields: Annotated[bool, doc("false: it is assumed to read only named_fields.")] = True
-    unnamed: Annotated[bool, doc("It is in another namespace than the secret, and does not name it.")] = False
     pending: Annotated[bool, doc("Its application has not started, or it is a workload that lacks its pods.")] = False
     blocks_update: Annotated[bool, doc("It is not Ready, so its StatefulSet replaces no pod.")] = False
     stops_all_pods: Annotated[bool, doc("Its workload has one pod, and stops it before a new one is Ready.")] = False

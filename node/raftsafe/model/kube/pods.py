@@ -20,6 +20,10 @@ from raftsafe.sidecar.wire import names
 _STORE: Final = re.compile(r"\bsafe-delivery\.([a-z0-9-]+)")
 _WORD: Final = re.compile(r"[a-z0-9./-]+")
 _REPLACE: Final = "raftsafe.io/replace-secrets"
+_NAMING: Final = ("raftsafe.io/secrets", "raftsafe.io/env", _REPLACE)
+_VAULT_FILE: Final = "vault.hashicorp.com/agent-inject-secret-"
+_LOOKUP: Final = re.compile(r"""\bsecret(?:\(|s\[|s\.get\()\s*["'][a-z0-9./-]+["']\s*[,)\]]|["']\s+in\s+secrets\b""")
+"""Matches where a template reads a secret by its name."""
 
 
 class Request(NamedTuple):
@@ -27,9 +31,20 @@ class Request(NamedTuple):
 
     mode: str
     named: frozenset[str]
-    """The secrets that it names. If there are none, it gets all that are granted."""
+    """The secrets that it names. If there are none, it gets those of `namespace`, and those in `rendered`."""
     excluded: frozenset[str] = frozenset()
     """The secrets that it does not get, because they replace Secrets to which the pod has no reference."""
+    namespace: str = ""
+    """The pod's namespace, or "" to count every secret as one of it."""
+    rendered: frozenset[str] = frozenset()
+    """If `named` is empty: the secrets of other namespaces that its variables and rendered files name."""
+
+    def includes(self, secret: str) -> bool:
+        """Decide as `policy.asks_for` does for a connected sidecar."""
+        if self.named:
+            return secret in self.named
+        is_own = self.namespace in ("", secret.partition("/")[0])
+        return (is_own or secret in self.rendered) and secret not in self.excluded
 
 
 def _sidecars(pod: AnyPod, store: str) -> Iterator[tuple[str, dict[str, str]]]:
@@ -53,10 +68,16 @@ def environments(pod: AnyPod, store: str) -> list[dict[str, str]]:
 
 def requests(pod: AnyPod, store: str) -> list[Request]:
     """Return what each of the pod's sidecars asks for."""
-    return [
-        Request(mode, frozenset(env.get("SAFE_SECRETS", "").replace(",", " ").split()), _excluded(env))
-        for mode, env in _sidecars(pod, store)
-    ]
+    pod = decode(pod)
+    return [_request(mode, env, pod.metadata.namespace) for mode, env in _sidecars(pod, store)]
+
+
+def _request(mode: str, env: Mapping[str, str], namespace: str) -> Request:
+    if named := frozenset(env.get("SAFE_SECRETS", "").replace(",", " ").split()):
+        return Request(mode, named, _excluded(env))
+    in_rules = (name for rule in rules_of(env) for name in (*rule.secrets, *names.quoted_in(rule.template)))
+    rendered = frozenset(name for name in names.qualified(in_rules, namespace) if not name.startswith(f"{namespace}/"))
+    return Request(mode, named, _excluded(env), namespace, rendered)
 
 
 def replacement_of(env: Mapping[str, str]) -> Replacement | None:
@@ -77,20 +98,6 @@ def rules_of(env: Mapping[str, str]) -> Iterator[render_rules.RenderRule]:
     with contextlib.suppress(ValueError):
         yield from render_rules.parse(env.get("SAFE_RENDER", ""))
         yield from render_rules.parse_env(env.get("SAFE_ENV", "")).values()
-
-
-def named_by_moved_pod(pod: AnyPod, store: str) -> frozenset[str] | None:
-    """Return the secrets that a pod names, if it replaces Secrets and also gets all other granted ones; else None.
-
-    The set also has other words from templates, so use it only for membership tests.
-    """
-    env = next((env for _, env in _sidecars(pod, store) if not env.get("SAFE_SECRETS")), {})
-    if (replaced := replacement_of(env)) is None:
-        return None
-    named = {*replaced.private, *replaced.referenced()}
-    for rule in rules_of(env):
-        named.update(rule.secrets or _WORD.findall(rule.template))
-    return names.qualified(named, decode(pod).metadata.namespace)
 
 
 def variables(pod: AnyPod, store: str) -> frozenset[str]:
@@ -186,7 +193,7 @@ def is_injected_init(container: Mapping[str, Any]) -> bool:
 def template_requests(template: Mapping[str, Any], namespace: str, store: str, secret: str) -> bool:
     """Return whether the pods of a template would request a secret, with their own sidecar or an injected one."""
     pod = decode(template)
-    if sidecars := requests(pod, store):
+    if sidecars := [_request(mode, env, namespace) for mode, env in _sidecars(pod, store)]:
         return bool(mode_for(sidecars, secret))
     annotations = pod.metadata.annotations
     if (pod.metadata.labels | annotations).get("raftsafe.io/inject") != "true":
@@ -195,7 +202,14 @@ def template_requests(template: Mapping[str, Any], namespace: str, store: str, s
     is_named = not spellings.isdisjoint(_annotation_words(annotations))
     if not is_named and spellings.intersection(_WORD.findall(annotations.get(_REPLACE, ""))):
         return bool(spellings.intersection(_referenced_secrets(template.get("spec"))))
-    return is_named or "raftsafe.io/secrets" not in annotations
+    return is_named or (secret.startswith(f"{namespace}/") and not _names_any(annotations))
+
+
+def _names_any(annotations: Mapping[str, str]) -> bool:
+    """Return whether a pod's annotations name a secret, so that the webhook limits it to those that they name."""
+    naming = (text for key, text in annotations.items() if key in _NAMING or key.startswith(_VAULT_FILE))
+    rules = rules_of({"SAFE_RENDER": annotations.get("raftsafe.io/render", "")})
+    return any(map(str.strip, naming)) or any(rule.secrets or _LOOKUP.search(rule.template) for rule in rules)
 
 
 def _annotation_words(annotations: Mapping[str, str]) -> Iterator[str]:
@@ -205,7 +219,7 @@ def _annotation_words(annotations: Mapping[str, str]) -> Iterator[str]:
             yield from text.replace(",", " ").split()
         elif key in ("raftsafe.io/env", "raftsafe.io/render"):
             yield from _WORD.findall(text)
-        elif key.startswith("vault.hashicorp.com/agent-inject-secret-"):
+        elif key.startswith(_VAULT_FILE):
             *path, name = text.strip().strip("/").split("/")
             yield from (name, "/".join([*path[-1:], name]))
 
@@ -226,7 +240,7 @@ def _referenced_secrets(part: Any) -> Iterator[str]:
 def mode_for(sidecars: Iterable[Request | tuple[str, frozenset[str]]], secret: str) -> str:
     """Return the mode in which a pod with these `requests` gets a secret: "run", "init", or "" if it does not."""
     asked = (each if isinstance(each, Request) else Request(*each) for each in sidecars)
-    modes = {mode for mode, named, excluded in asked if (secret in named if named else secret not in excluded)}
+    modes = {each.mode for each in asked if each.includes(secret)}
     return "run" if "run" in modes else "init" if modes else ""
 
 

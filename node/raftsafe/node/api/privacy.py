@@ -232,10 +232,3 @@ def _other_namespaces(records: Iterable[Record], of_pods: set[str], own_namespac
         if named - excluded:
             granted.update(grant.partition("/")[0] for grant in record.grants)
     return sorted(named - excluded, key=lambda namespace: (namespace not in granted, namespace))
-
-
-async def may_see_pods(services: Services, namespace: str) -> bool:
-    """Return whether the caller may see the pods of `namespace`: it may list sidecars, or that namespace's secrets."""
-    if await auth.has_optional_permission(services, routes.LIST_SIDECARS):
-        return True
-    return await auth.has_optional_permission(services, routes.LIST, namespace)

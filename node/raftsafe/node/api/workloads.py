@@ -55,12 +55,10 @@ async def explain(api: AdminApi, call: Call[Nothing, ExplainQuery]) -> Explained
     secret_namespace = query.secret.partition("/")[0] if query.secret else query.namespace
     await api.admit_to_namespace(secret_namespace)
     await api.prepare_read(query)
-    may_list_all = not query.secret and not query.namespace  # that permission was required above
-    sees_pods = may_list_all or namespace == secret_namespace or await privacy.may_see_pods(api.services, namespace)
     explained, total = (
-        ([explainer.explain_secret(namespace, account, query.secret, sees_pods)], 1)
+        ([explainer.explain_secret(namespace, account, query.secret)], 1)
         if query.secret
-        else explainer.explain_granted(namespace, account, query.namespace, query.limit, sees_pods)
+        else explainer.explain_granted(namespace, account, query.namespace, query.limit)
     )
     return Explained(workload=f"{namespace}/{account}", verdicts=tuple(explained), total=total)
 

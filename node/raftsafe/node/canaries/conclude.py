@@ -14,7 +14,7 @@ def verdict(record: Record, plan: Plan, look: Look) -> Passed | Untried | None:
     assert record.trying is not None
     planned = {each.workload for each in plan.participants}
     left_out = (each for each in look.workloads.values() if each.pods and each.name not in planned)
-    found = [(each.name, Gap.UNNAMED if each.is_bystander else Gap.TOO_MANY) for each in left_out]
+    found = [(each.name, Gap.TOO_MANY) for each in left_out]
     found += [(each.workload, Gap.SLOW_PROBES) for each in plan.participants if _has_slow_probes(each, look)]
     found += [(unread_field(record.name, field), Gap.UNREAD) for field in look.unread]
     gaps = findings.gaps(record.trying, plan, found)

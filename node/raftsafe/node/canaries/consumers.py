@@ -19,7 +19,7 @@ from raftsafe.model.kube.workloads import not_replaced, waits_for_unready_pods, 
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.canaries.workloads import read_documents
 from raftsafe.node.delivery import policy
-from raftsafe.node.kube.census import Census, Pod, list_objects, names_secret, scopes
+from raftsafe.node.kube.census import Census, Pod, list_objects, scopes
 from raftsafe.node.kube.kube_api import ApiUnavailable, KubeApi
 from raftsafe.node.store.records import Record
 
@@ -194,7 +194,6 @@ def _describe(record: Record, pod: Pod) -> Consumer:
         probes_only_port=pod.probes_only_port,
         named_fields=tuple(sorted(reading.named)),
         gets_all_fields=reading.gets_all,
-        unnamed=not record.name.startswith(f"{pod.namespace}/") and not names_secret(pod, record.name),
         started_with_value=is_settled and pod.created_ms > max(record.updated_ms, record.attributes.start_ms),
         leaving=pod.status is not None and pod.status.leaving,
         ready=None if pod.status is None else pod.status.ready,

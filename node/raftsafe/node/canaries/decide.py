@@ -75,9 +75,7 @@ def _with_workloads(plan: Plan, look: Look) -> Plan:
         return replace(plan, participants=tuple(known))
     names = {each.workload for each in known}
     missing = [each for each in look.workloads.values() if each.listed and each.name not in names]
-    new = [_participant(each, look) for each in missing if not each.is_bystander]
-    if not any(each.can_prove for each in (*known, *new)):
-        new += [_participant(each, look) for each in missing if each.is_bystander]
+    new = [_participant(each, look) for each in missing]
     new = sorted(new, key=_position)[: MAX_PARTICIPANTS - len(known)]
     return replace(plan, participants=tuple(sorted((*known, *new), key=_position)))
 

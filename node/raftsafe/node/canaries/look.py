@@ -128,8 +128,6 @@ class Workload:
     """Its check can say something about the secret, even if its way is NONE."""
     is_foreign: bool = False
     """It is in another namespace than the secret."""
-    is_bystander: bool = False
-    """It is foreign, and does not name the secret. Any team can run such pods under a wide grant."""
 
     @cached_property
     def pods(self) -> list[Pod]:
@@ -283,8 +281,7 @@ def _is_pinned(secret: str, pod: Pod) -> bool:
 def _describe(record: Record, name: str, pods: Sequence[Pod], listing: Listing, *, is_reader: bool) -> Workload:
     newest = pods[-1]
     is_foreign = not record.name.startswith(f"{newest.spec.namespace}/")
-    is_bystander = is_foreign and not census.names_secret(newest.spec, record.name)
-    inability = _inability(record.name, newest, is_bystander=is_bystander)
+    inability = _inability(record.name, newest)
     return Workload(
         name,
         pods,
@@ -296,11 +293,10 @@ def _describe(record: Record, name: str, pods: Sequence[Pod], listing: Listing, 
         is_reader=is_reader and not newest.spec.is_job,
         is_checked=census.may_check(newest.spec, record.name),
         is_foreign=is_foreign,
-        is_bystander=is_bystander,
     )
 
 
-def _inability(secret: str, pod: Pod, *, is_bystander: bool) -> Gap | None:
+def _inability(secret: str, pod: Pod) -> Gap | None:
     """Return why no pod like this one can try a version."""
     if pod.spec.is_job:
         return Gap.JOB
@@ -308,8 +304,6 @@ def _inability(secret: str, pod: Pod, *, is_bystander: bool) -> Gap | None:
         return Gap.NO_SIDECAR
     if not _is_pinned(secret, pod):
         return None
-    if is_bystander:
-        return Gap.UNNAMED  # another team must not be able to restart it, or to make its new pods wait
     return None if pod.spec.restarts and Fact.PINNED not in pod.sidecar.facts else Gap.NO_RESTART
 
 

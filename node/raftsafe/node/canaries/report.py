@@ -39,7 +39,7 @@ class Fact(enum.IntFlag):
     PINNED = 64
     """Its application reads the secret only at startup, and a new pod like it would not get a version on trial."""
     UNUSED = 128
-    """It is restarted only for other secrets, or has no room for this one."""
+    """It is restarted only for other secrets."""
     CANNOT_START = 256
     """A new pod like it would wait for something that the version on trial does not bring."""
     HELD = 512
@@ -101,9 +101,6 @@ def _sidecar(record: Record, receipt: Receipt, wall_ms: int) -> Sidecar:
 
     facts |= Fact.CONNECTED | _limits(record, receipt) | _listening(receipt)
     standing = standing_of(record, receipt, wall_ms, False, record.index)
-    if standing.reason == reasons.LEFT_OUT:
-        is_too_large = standing.well is False
-        return Sidecar(facts | Fact.UNUSABLE, standing.unwell) if is_too_large else Sidecar(facts | Fact.UNUSED)
     if has_value and standing.reason == reasons.RENDER_FAILED:
         return Sidecar(facts | Fact.UNCONFIRMED | Fact.UNUSABLE, standing.detail)
     is_well = standing.well
@@ -130,7 +127,7 @@ def _limits(record: Record, receipt: Receipt) -> Fact:
     """Return what keeps a pod, or the one that would replace it, from trying the version."""
     if not receipt.tries_at_startup:
         return Fact.PINNED if policy.is_pinned(receipt.mode, receipt.pinned, record.name) else Fact(0)
-    if not policy.uses_secret(record.name, receipt.want, receipt.volume.named if receipt.volume else ()):
+    if not policy.uses_secret(record.name, receipt.want, receipt.named):
         return Fact.UNUSED
     if (report := receipt.report) is None:
         return Fact(0)

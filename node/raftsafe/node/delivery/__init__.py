@@ -9,11 +9,9 @@ pending_specs.py  lets a new pod wait for a SafeSecret that safe-control has not
 trials.py     decides which of a pod's versions are on trial, for `hold=yes`
 verifiers.py  knows which secrets the sidecars with a check use
 reused.py     finds the values that differ from the store's under the same version, after restored volumes
-ranking.py    orders foreign secrets for a pod's volume; volume_planner.py plans which of them it gets
 receipts.py   defines what pods report; rollout.py computes each pod's standing from that
 members.py    exchanges announcements with the other nodes, for balance.py and orphans.py
 
-A SYNC ends a batch of frames, and makes the sidecar write its files. A full pass checks every secret. A pod's share is
-the set of foreign secrets that fit into its volume. A swap is the moment in which a secret's old and new files both
-exist. A kept secret is one whose file the pod still has from a store that was lost.
+A SYNC ends a batch of frames, and makes the sidecar write its files. A full pass checks every secret. A kept secret is
+one whose file the pod still has from a store that was lost.
 """

@@ -118,9 +118,6 @@ def may_move(subscriber: Subscriber, lookup: Callable[[str], Record | None]) -> 
     is_confirmed = subscriber.at_ms and not subscriber.error and subscriber.placed == subscriber.versions
     if subscriber.mode == "init" or has_work or not is_confirmed:
         return False
-    # Another node may not know the size of the volume, and would first send what does not fit.
-    if subscriber.volume is not None and subscriber.volume.is_crowded:
-        return False
     return not any(_awaits_reports(lookup(name)) for name in (*subscriber.versions, *subscriber.want))
 
 

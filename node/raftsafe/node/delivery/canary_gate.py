@@ -88,9 +88,8 @@ def _takes_part(record: Record, pod: Newcomer) -> bool:
         return False
     if policy.is_applier(record, pod.namespace, pod.serviceaccount):
         return False
-    if record.name.startswith(f"{pod.namespace}/"):
-        return policy.uses_secret(record.name, pod.want, pod.named)
-    return record.name in pod.want or record.name in pod.named
+    is_asked_for = policy.asks_for(record.name, pod.namespace, pod.want, pod.named)
+    return is_asked_for and policy.uses_secret(record.name, pod.want, pod.named)
 
 
 class _Pod(Part, frozen=True):

@@ -10,10 +10,7 @@ from raftsafe.model.api.answers import Verdict
 from raftsafe.model.grants import account_first, accounts_beside
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.delivery import policy
-from raftsafe.node.delivery.footprints import DEFAULT_VOLUME_BYTES
 from raftsafe.node.delivery.hub import Hub
-from raftsafe.node.delivery.receipts import why_left_out
-from raftsafe.node.delivery.volume_budget import VolumeBudget
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
 from raftsafe.sidecar.wire import reasons
@@ -134,51 +131,18 @@ def _format_time(at_ms: int | None) -> str:
 
 
 class Explainer:
-    """Explains access from the store's records, and from the space in the workload's pods."""
+    """Explains access from the store's records."""
 
     def __init__(self, source: Store, hub: Hub, clock: Clock) -> None:
         self._source = source
         self._hub = hub
         self._clock = clock
 
-    def explain_secret(self, namespace: str, serviceaccount: str, name: str, sees_pods: bool = True) -> Verdict:
-        """Explain whether a workload gets one secret. One from another namespace must also fit into its pods.
-
-        Unless the caller `sees_pods`, the answer does not reveal whether the workload has any.
-
-        If no pod of the workload is connected to this node, the answer is for a pod with the default volume.
-        """
-        record = self._source.get(name)
-        verdict = explain(name, record, namespace, serviceaccount, self._clock.wall_ms())
-        if record is None or not verdict.allowed or name.startswith(f"{namespace}/"):
-            return verdict
-        pods = self._hub.subscribers_wanting(namespace, serviceaccount, name) if sees_pods else []
-        left_out = [why for pod in pods if (why := why_left_out(pod, name, record.edited)) is not None]
-        if left_out:
-            detail = f"{len(left_out)} of {len(pods)} pods on one store node have no room for it: {left_out[0]}"
-        elif not pods and (why := self._why_left_out_by_default(namespace, serviceaccount, name)) is not None:
-            detail = f"a pod with the default volume that does not request it by name has no room for it: {why}"
-        else:
-            return replace(verdict, pods=len(pods))
-        return replace(
-            verdict,
-            allowed=False,
-            code=reasons.LEFT_OUT,
-            detail=f"{verdict.detail}, but {detail}",
-            hint=reasons.REMEDIES[reasons.LEFT_OUT].format(name=name),
-            pods=len(pods),
-            left_out=len(left_out),
-        )
-
-    def _why_left_out_by_default(self, namespace: str, serviceaccount: str, name: str) -> str | None:
-        """Return why a secret would not fit into a new pod with the default volume, or None if it would."""
-        self._hub.update_index()
-        volume = VolumeBudget(namespace, named=frozenset(), size=DEFAULT_VOLUME_BYTES, inodes=0)
-        volume.compute_share(self._hub.shares, serviceaccount, self._clock.wall_ms(), is_in_canary=lambda _: False)
-        return volume.why_left_out(name)
+    def explain_secret(self, namespace: str, serviceaccount: str, name: str) -> Verdict:
+        return explain(name, self._source.get(name), namespace, serviceaccount, self._clock.wall_ms())
 
     def explain_granted(
-        self, namespace: str, serviceaccount: str, within: str, limit: int, sees_pods: bool = True
+        self, namespace: str, serviceaccount: str, within: str, limit: int
     ) -> tuple[list[Verdict], int]:
         """Explain the first `limit` secrets that are granted to a workload, valid now or not, and return their total
         too.
@@ -189,4 +153,4 @@ class Explainer:
         if within:
             names = {name for name in names if name.startswith(f"{within}/")}
         first_names = heapq.nsmallest(limit, names)
-        return [self.explain_secret(namespace, serviceaccount, name, sees_pods) for name in first_names], len(names)
+        return [self.explain_secret(namespace, serviceaccount, name) for name in first_names], len(names)

@@ -289,6 +289,14 @@ class Greeter:
         if full and self._roster.streams_of_namespace(connection) >= self._limits.reserve / 2:
             self._refusals.unavailable(connection, f"{self._node} already has {self._limits.connections} connections")
             return
+        subscription = self._subscription(connection, identity, hello)
+        if subscription.is_new and self._runner.exceeds_limit(subscription):
+            raise Rejected(
+                f"{connection.namespace}/{connection.serviceaccount} is granted more than {names.MAX_SECRETS} secrets, "
+                "which is the most that a pod can hold",
+                code=reasons.TOO_LARGE,
+                hint="list the secrets that the pod needs in its annotation raftsafe.io/secrets",
+            )
         # This node's own count is current, whereas the lists of the other nodes arrive with a delay.
         if self._is_large_store() or self._roster.pod_count > self._limits.large_store_pods:
             connection.heartbeats_per_ping = self._limits.slow_heartbeats
@@ -298,7 +306,7 @@ class Greeter:
         if self._check.is_from_other_store(hello):
             self.counters["foreign"] += 1
             log.warning("pod %s has files from another store: sending all its secrets", connection.pod)
-        self._runner.subscribe(connection, identity, self._subscription(connection, identity, hello))
+        self._runner.subscribe(connection, identity, subscription)
         # Flush later, so that WELCOME and the first secrets can share one write.
         asyncio.get_running_loop().call_soon(connection.flush)
 
@@ -318,8 +326,6 @@ class Greeter:
             mode=hello.mode,
             pinned=names.qualified(hello.pinned, connection.namespace),
             named=frozenset(hello.named),
-            room=hello.room,
-            inodes=hello.inodes,
             resumed=not is_from_other_store and hello.index > 0,
             former=tuple(hello.have) if is_from_other_store else (),
             kept=self._check.kept_secrets(hello),

@@ -10,9 +10,9 @@ turn, a pass of SubscriberSync decides what the subscriber is sent.
 A namespace is flooding while its secrets change hundreds of times a second.
 """
 
+import itertools
 from collections import deque
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from typing import Final
 
 from raftsafe.model.attributes import NONE
@@ -23,16 +23,15 @@ from raftsafe.node.delivery.indexes import GrantIndex, ValidityTimers, WideGrant
 from raftsafe.node.delivery.offers import Moment, SyncContext
 from raftsafe.node.delivery.registry import SubscriberRegistry
 from raftsafe.node.delivery.secret_frames import SecretFrames
-from raftsafe.node.delivery.shares import Shares
 from raftsafe.node.delivery.subscriber import Action, Close, Subscriber, Subscription
 from raftsafe.node.delivery.subscriber_sync import MAX_QUEUED_BYTES, SubscriberSync
 from raftsafe.node.delivery.verifiers import Verifiers
-from raftsafe.node.delivery.volume_planner import VolumePlanner
 from raftsafe.node.store.changes import Change
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import reasons
+from raftsafe.sidecar.wire.names import MAX_SECRETS
 
 MAX_CACHED_BYTES: Final = 16 << 20
 """The limit for cached frames: enough for one rollout, without keeping the store in plaintext."""
@@ -77,13 +76,10 @@ class Hub(SubscriberRegistry):
         self._flooding: frozenset[str] = frozenset()
         self._deferred: set[int] = set()
         """The subscribers whose changes come from a flooding namespace, and wait for the next tick."""
-        self.shares = Shares(source, self._grants)  # the sizes of the secrets granted across namespaces
-        self._planner = VolumePlanner(source, self.shares, self._index_change)  # fits foreign secrets into volumes
         self._sync_context = SyncContext(
             source=source,
             grants=self._grants,
             wide_grants=self._wide,
-            planner=self._planner,
             frames=self._frames,
             former_frames=self._former_frames,
             queue_limit=queue_limit,
@@ -130,6 +126,17 @@ class Hub(SubscriberRegistry):
         requested = hello.want or (*hello.named, *self._grants.own_names(namespace, serviceaccount))
         records = filter(None, map(self._source.get, requested))
         return any(policy.is_applier(record, namespace, serviceaccount) for record in records)
+
+    def exceeds_limit(self, subscription: Subscription, wall_ms: int) -> bool:
+        """Return whether a pod would get more secrets than a sidecar can hold. A list in `want` is never that long."""
+        if subscription.want:
+            return False
+        workload = subscription.namespace, subscription.serviceaccount
+        asked = (self._own_names(*workload) | subscription.named) - subscription.excluded
+        if len(asked) <= MAX_SECRETS:
+            return False
+        allowed = (name for name in asked if policy.is_allowed(self._source.get(name), *workload, wall_ms))
+        return len(list(itertools.islice(allowed, MAX_SECRETS + 1))) > MAX_SECRETS
 
     def granted_names(self, namespace: str, serviceaccount: str) -> set[str]:
         """Return the names of the secrets that are granted to a workload, whether or not they are valid now."""
@@ -227,15 +234,10 @@ class Hub(SubscriberRegistry):
         record = self._source.get(name)
         if record is None or record.deleted or record.attributes is not NONE or record.trying is not None:
             return True
-        return bool(
-            self._subscribers
-            and (self.affected_subscribers(record) or self._by_grant.members_of(self._grants.grants_of(name)))
-        )
+        return bool(self._subscribers and self._takers(name, record.grants + self._grants.grants_of(name)))
 
     def update_index(self) -> None:
-        """Index the changes that `collect_changes` has postponed. Call it before reading the grant index or
-        `shares`.
-        """
+        """Index the changes that `collect_changes` has postponed. Call it before reading the grant index."""
         names = self._unindexed
         self._unindexed = {}
         for name in names:
@@ -253,7 +255,7 @@ class Hub(SubscriberRegistry):
             self._changed[name] = None
         deferred = self._deferred
         self._deferred = set()
-        for subscriber_id in self._planner.pop_due(wall_ms) | deferred:
+        for subscriber_id in deferred:
             if (subscriber := self._subscribers.get(subscriber_id)) is not None:
                 self._enqueue(subscriber)
         self._departed.expire(wall_ms)
@@ -301,8 +303,7 @@ class Hub(SubscriberRegistry):
     def record_receipt(self, subscriber_id: int, receipt: m.Receipt, wall_ms: int) -> None:
         """Record which versions a sidecar reports in its files. Names that it was never given are ignored.
 
-        The subscriber gets another turn if the receipt changes how much space its volume has. A receipt that confirms
-        the change that is being timed completes one measurement of `lag`.
+        A receipt that confirms the change that is being timed completes one measurement of `lag`.
         """
         subscriber = self._subscribers.get(subscriber_id)
         if subscriber is not None:
@@ -319,10 +320,6 @@ class Hub(SubscriberRegistry):
             subscriber.at_ms = wall_ms
             if subscriber.lost:
                 reused.update_placed(subscriber, self._source.get)
-            if receipt.report.omitted:
-                subscriber.report = replace(receipt.report, omitted=self._with_shared_names(receipt.report.omitted))
-            if self._planner.apply_receipt(subscriber, wall_ms):
-                self._enqueue(subscriber)
             if subscriber.tries_at_startup:
                 self._recheck_ignored(subscriber)
             if 0 < subscriber.lag_index <= receipt.index:
@@ -408,14 +405,12 @@ class Hub(SubscriberRegistry):
         old_grants = self._grants.grants_of(name)
         new_grants = record.grants if record is not None else ()
         self._grants.put(name, new_grants)
-        self.shares.update(name, record, self._wall_ms)
         attributes = NONE if record is None else record.attributes
         is_timed = differs_by_pod or (attributes is not NONE and attributes.window != (None, None))
         self._timers.put(name, policy.next_change_ms(record, self._wall_ms) if is_timed else None, is_timed)
 
         same_grants = old_grants == new_grants
-        affected = self._by_grant.members_of(new_grants if same_grants else old_grants + new_grants)
-        affected.update(self._by_want.members(name))
+        affected = self._takers(name, new_grants if same_grants else old_grants + new_grants)
         if affected:
             is_only_new_value = same_grants and not is_timed and record is not None and not record.deleted
             self._mark_pending(affected, name, can_wait=is_only_new_value and name.partition("/")[0] in self._flooding)

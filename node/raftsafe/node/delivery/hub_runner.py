@@ -139,6 +139,10 @@ class HubRunner:
             self._hub.unsubscribe(subscriber_id, self._clock.wall_ms(), left)
             self.trail.disconnected(subscriber_id, goodbye=left, last=not self._roster.streams_of_pod(connection))
 
+    def exceeds_limit(self, subscription: Subscription) -> bool:
+        """Return whether a pod would get more secrets than a sidecar can hold."""
+        return self._hub.exceeds_limit(subscription, self._clock.wall_ms())
+
     def record_refusal(self, subscription: Subscription, index: int, code: str) -> None:
         """Have the hub list a refused sidecar, with the log index that it has seen and the reason code."""
         self._hub.record_refusal(subscription, index, code, self._clock.wall_ms())

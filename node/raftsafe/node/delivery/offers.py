@@ -18,8 +18,6 @@ from raftsafe.node.delivery import policy, reused, trials
 from raftsafe.node.delivery.indexes import GrantIndex, WideGrants
 from raftsafe.node.delivery.secret_frames import FrameFailure, SecretFrames
 from raftsafe.node.delivery.subscriber import Action, DecryptionFailed, Send, Subscriber, Withheld
-from raftsafe.node.delivery.volume_budget import VolumeBudget
-from raftsafe.node.delivery.volume_planner import VolumePlanner, version_bytes
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
 from raftsafe.sidecar.wire import messages as m
@@ -51,7 +49,6 @@ class SyncContext:
     source: Store
     grants: GrantIndex
     wide_grants: WideGrants
-    planner: VolumePlanner
     frames: SecretFrames
     """The frames of the newest versions."""
     former_frames: SecretFrames
@@ -167,12 +164,8 @@ class Offers:
         """
         context = self._context
         name = due.name
-        volume = subscriber.volume
         pod_version = subscriber.versions.get(name, 0)
-        is_foreign = volume is not None and volume.is_foreign(name)
-        if volume is not None and is_foreign and not volume.share.has_space_for(due):
-            return CHECK_COST  # it has no space, or has grown since the pass began and is part of the next one
-        if not pod_version and not self._secure_slot(subscriber, name):
+        if not pod_version and not self._secure_slot(subscriber):
             return self._deny_overflow(subscriber, name)
         frames = context.frames if due is newest else context.former_frames
         frame = frames.get(due, self._now.wall_ms)
@@ -185,8 +178,6 @@ class Offers:
         # An empty queue takes a frame of any size, so that the pass always makes progress.
         if subscriber.queued_bytes and subscriber.queued_bytes + len(frame) > context.queue_limit:
             return None
-        if volume is not None and is_foreign:
-            self._add_foreign_to_batch(subscriber, volume, version_bytes(newest, pod_version), len(frame))
         if missed is not None:  # this takes effect only if the pod fails to write the new version
             self.send(subscriber, m.pack(m.Gone(name, missed.code)))
         elif pod_version == due.version:  # a sidecar accepts the version that it has only after a removal
@@ -199,21 +190,9 @@ class Offers:
         self.send(subscriber, frame, due)
         return SEND_COST + len(frame) // BYTES_PER_UNIT
 
-    def _add_foreign_to_batch(
-        self, subscriber: Subscriber, volume: VolumeBudget, old_bytes: int, frame_bytes: int
-    ) -> None:
-        """Count a foreign secret toward the batch. Start a new batch if its old version would not fit into this one.
-
-        The `old_bytes` of the version that it replaces stay in the volume until the sidecar has written the batch.
-        """
-        if old_bytes and subscriber.needs_sync and subscriber.batch_replaced_bytes + old_bytes > volume.spare_bytes:
-            self.send_sync(subscriber, ends_pass=False)
-        subscriber.batch_replaced_bytes += old_bytes
-        subscriber.batch_foreign_bytes += frame_bytes
-
     def _check_access(self, subscriber: Subscriber, name: str, due: Record | None) -> policy.Access:
-        """Decide whether the subscriber may have this version now. One that lists its secrets gets no others."""
-        if due is None or name in subscriber.excluded or (subscriber.want and name not in subscriber.want):
+        """Decide whether the subscriber may have this version now. It gets no secret that it does not ask for."""
+        if due is None or not subscriber.takes(name):
             return policy.NOT_FOUND
         grants = self._context.wide_grants.as_set(name, due.grants)
         return policy.check_access(due, subscriber.namespace, subscriber.serviceaccount, self._now.wall_ms, grants)
@@ -243,26 +222,13 @@ class Offers:
         self.send_gone(subscriber, name, code)
         return SEND_COST
 
-    def evict(self, subscriber: Subscriber, name: str, code: str) -> None:
-        """Remove a secret that the pod is granted but has no space for.
-
-        A sidecar ends its stream at a GONE with an unknown code, so a separate DENIED gives the real reason.
-        """
-        del subscriber.versions[name]
-        self.send_gone(subscriber, name, reasons.NOT_FOUND)
-        self.send_denied(subscriber, name, code)
-
-    def _secure_slot(self, subscriber: Subscriber, name: str) -> bool:
+    def _secure_slot(self, subscriber: Subscriber) -> bool:
         """Try to get a new secret under the limit on a pod's number of secrets, and return whether it can be sent.
 
-        A named secret evicts one that is not named. A client may count a removed secret until the next SYNC, so
-        that SYNC is sent first if necessary. The first set after a restore must be one batch.
+        A client may count a removed secret until the next SYNC, so that SYNC is sent first if necessary. The first set
+        after a restore must be one batch.
         """
         in_pod = subscriber.versions
-        volume = subscriber.volume
-        if len(in_pod) >= names.MAX_SECRETS and volume is not None and name in volume.named:
-            self.evict(subscriber, max(in_pod.keys() - volume.named), reasons.TOO_LARGE)
-            subscriber.overflow = True
         if len(in_pod) < names.MAX_SECRETS <= len(in_pod) + subscriber.batch_removals and not subscriber.inherited:
             self.send_sync(subscriber, ends_pass=False)
         return len(in_pod) < names.MAX_SECRETS

@@ -4,8 +4,7 @@ A workload is a namespace and a service account. A grant is `namespace/serviceac
 matches anything. There are no prefixes and no globs, and a malformed grant matches nobody. Without a grant nobody gets
 a secret, not even in the secret's own namespace.
 
-An allowed secret can still be withheld, for example for lack of space (offers.py, volume_planner.py), but no other
-module can allow one.
+An allowed secret can still be withheld, for example if the pod does not ask for it, but no other module can allow one.
 
 The plan of a canary names the pods that get its version first.
 
@@ -21,7 +20,7 @@ A workload without a grant learns only whether the secret exists.
 """
 
 import functools
-from collections.abc import Collection, Container, Iterable, Sequence
+from collections.abc import Collection, Container, Sequence
 from dataclasses import dataclass
 from typing import Final, NoReturn, final
 
@@ -231,6 +230,14 @@ def is_witness(record: Record, pod: str) -> bool:
     return plan is not None and any(each.witness == pod for each in plan.participants)
 
 
+def asks_for(name: str, namespace: str, want: Collection[str], named: Container[str]) -> bool:
+    """Return whether a pod asks for a secret. The webhook lists in `want` all that the pod's annotations name.
+
+    A pod without that list asks for the secrets of its own namespace, and for those `named` by its templates.
+    """
+    return name in want if want else name.startswith(f"{namespace}/") or name in named
+
+
 def uses_secret(name: str, want: Collection[str], named: Collection[str]) -> bool:
     """Return whether an application uses a secret.
 
@@ -254,12 +261,6 @@ def is_pinned(mode: str, pinned: Container[str], name: str) -> bool:
 def is_granted(grants: Container[str], namespace: str, serviceaccount: str) -> bool:
     exact, any_account, any_namespace, everybody = matching_grants(namespace, serviceaccount)
     return exact in grants or any_account in grants or any_namespace in grants or everybody in grants
-
-
-def cross_namespace_grants(namespace: str, grants: Iterable[str]) -> set[str]:
-    """Return those grants of a secret in `namespace` that can match workloads in other namespaces."""
-    own = f"{namespace}/"
-    return {grant for grant in grants if not grant.startswith(own)}
 
 
 @functools.lru_cache(maxsize=1024)  # every delivery needs them twice

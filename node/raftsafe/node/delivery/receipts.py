@@ -1,18 +1,14 @@
 """Defines receipts, which say which versions a pod has in its files, and keeps those of disconnected pods.
 
 A pod that has left is remembered for a while, so that a rolling restart does not look like an empty cluster.
-
-A granted secret is "left out" if the pod's volume has no room for it, or if a rendered file with all secrets cannot
-contain it.
 """
 
 from collections import OrderedDict
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
-from typing import Any, Final, Protocol
+from dataclasses import dataclass, replace
+from typing import Any, Final
 
 from raftsafe.model.api.answers import Sidecar
-from raftsafe.node.delivery.volume_budget import VolumeBudget
 from raftsafe.sidecar.wire import messages as m
 
 DEPARTED_RETENTION_MS: Final = 600_000
@@ -29,6 +25,7 @@ SHARED_FIELDS: Final = (
     "placed",
     "report",
     "want",
+    "named",
     "optional",
     "excluded",
     "pinned",
@@ -39,8 +36,6 @@ SHARED_FIELDS: Final = (
 """The fields that take most of a receipt's memory, and that are usually equal in the pods of a workload."""
 REPORT_FIELDS: Final = tuple(name for name in Sidecar.__struct_fields__ if name in m.Report.__annotations__)
 """The fields of a report that the admin API shows."""
-
-OMITTED_DETAIL: Final = "a file with all secrets cannot contain it; the pod has only the secret's own file"
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +60,7 @@ class Receipt:
     at_ms: int = 0
     """When the report arrived, by this node's clock, or 0 if it has only sent HELLO."""
     want: frozenset[str] = frozenset()
-    """The secrets that it asks for. Empty means all that it is granted."""
+    """The secrets that it asks for. Empty means those of its namespace, and those in `named`."""
     optional: frozenset[str] = frozenset()
     """The secrets that it asks for or names, but does not wait for."""
     excluded: frozenset[str] = frozenset()
@@ -79,8 +74,8 @@ class Receipt:
     """Whether it sent BYE, so that no rollout waits for it."""
     pinned: frozenset[str] = frozenset()
     """The secrets that its application reads only at startup."""
-    volume: VolumeBudget | None = field(default=None, compare=False)
-    """The space in its volume, or None if it lists all its secrets in `want`."""
+    named: frozenset[str] = frozenset()
+    """If `want` is empty: the secrets that its variables and rendered files name."""
     denied: Mapping[str, str] | None = None
     """The reason code for each secret that it asks for and does not get."""
     former: frozenset[str] = frozenset()
@@ -115,10 +110,7 @@ class Receipt:
         return replace(self, since_ms=wall_ms, connected=False, stale=True, left=left, **shared)
 
     def _equal_parts_of(self, other: Receipt) -> dict[str, Any]:
-        parts = {name: part for name in SHARED_FIELDS if (part := getattr(other, name)) == getattr(self, name)}
-        if self.volume is not None and other.volume is not None and self.volume.has_same_result(other.volume):
-            parts["volume"] = other.volume
-        return parts
+        return {name: part for name in SHARED_FIELDS if (part := getattr(other, name)) == getattr(self, name)}
 
     def view(self) -> Sidecar:
         """Convert the receipt for the admin API. Fields that the sidecar has not reported are None."""
@@ -140,8 +132,7 @@ class Receipt:
             notify_kind=self.known_notify_kind,
             verifies=self.verifies,
             holds=self.holds,
-            named=() if self.volume is None else tuple(sorted(self.volume.named)),
-            left_out=0 if self.volume is None else self.volume.share.left_out.count,
+            named=tuple(sorted(self.named)),
             error=self.error,
             stale=self.stale,
             left=self.left,
@@ -151,30 +142,6 @@ class Receipt:
             former=tuple(sorted(self.former)),
             **reported,
         )
-
-
-class SidecarState(Protocol):
-    """A receipt, or the subscriber that it is made from."""
-
-    @property
-    def index(self) -> int: ...
-    @property
-    def report(self) -> m.Report | None: ...
-    @property
-    def volume(self) -> VolumeBudget | None: ...
-
-
-def why_left_out(pod: SidecarState, name: str, index: int) -> str | None:
-    """Return why a granted secret is left out of a pod. Return None if it is not, or if that is not decided yet.
-
-    `index` is the log index of the secret's last change. A report from the sidecar, or a plan for its volume, that is
-    older than this index says nothing about that change.
-    """
-    if pod.report is not None and name in pod.report.omitted and index <= pod.index:
-        return OMITTED_DETAIL
-    if pod.volume is None or (pod.volume.is_outdated and pod.volume.index < index):
-        return None
-    return pod.volume.why_left_out(name)
 
 
 class Departed:

@@ -21,7 +21,7 @@ class SubscriberRegistry:
         self._subscribers: dict[int, Subscriber] = {}
         self._by_key: dict[tuple[str, str, str, str], int] = {}  # subscriber IDs, by sidecar process
         self._by_grant: MultiMap[int] = MultiMap()
-        """The subscribers that take all their granted secrets, by each grant that matches them."""
+        """The subscribers without a list of secrets, by each grant that matches them."""
         self._by_want: MultiMap[int] = MultiMap()
         """The other subscribers, by each secret that they ask for."""
         self._by_kept: MultiMap[int] = MultiMap()
@@ -63,7 +63,13 @@ class SubscriberRegistry:
 
     def affected_subscribers(self, record: Record) -> set[int]:
         """Return the IDs of the subscribers that a change of the secret may affect."""
-        return self._by_grant.members_of(record.grants) | self._by_want.members_of((record.name,))
+        return self._takers(record.name, record.grants)
+
+    def _takers(self, name: str, grants: Iterable[str]) -> set[int]:
+        """Return the IDs of the subscribers that list a secret, or that get it through one of these grants."""
+        takers = {each for each in self._by_grant.members_of(grants) if self._subscribers[each].takes(name)}
+        takers.update(self._by_want.members(name))
+        return takers
 
     def subscribers_keeping(self, name: str) -> set[int]:
         """Return the IDs of the subscribers that connected with the secret's file from a lost store."""
@@ -84,8 +90,8 @@ class SubscriberRegistry:
                 yield subscriber.receipt(self._node)
 
     def subscribers_wanting(self, namespace: str, serviceaccount: str, name: str) -> list[Subscriber]:
-        """Return a workload's subscribers that ask for this secret or for all. The caller must not modify them."""
-        ids = (*self._by_want.members_of((name,)), *self._by_grant.members_of((f"{namespace}/{serviceaccount}",)))
+        """Return a workload's subscribers that ask for this secret. The caller must not modify them."""
+        ids = self._takers(name, (f"{namespace}/{serviceaccount}",))
         return [
             subscriber
             for subscriber in map(self._subscribers.__getitem__, ids)
@@ -121,8 +127,6 @@ class SubscriberRegistry:
             self._by_kept.remove(name, subscriber_id)
         if subscriber.verifier is not None:
             self.verifiers.remove(subscriber.verifier)
-        if subscriber.volume is not None:
-            subscriber.volume.close()
         self._departed.put(subscriber.receipt(self._node), wall_ms, left)
 
     def _index_for(self, subscriber: Subscriber) -> tuple[MultiMap[int], Iterable[str]]:

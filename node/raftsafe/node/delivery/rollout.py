@@ -24,7 +24,7 @@ from raftsafe.node.base.clock import Clock
 from raftsafe.node.delivery import policy
 from raftsafe.node.delivery.hub import Hub
 from raftsafe.node.delivery.orphans import Orphans
-from raftsafe.node.delivery.receipts import Receipt, why_left_out
+from raftsafe.node.delivery.receipts import Receipt
 from raftsafe.node.store.canary import Canary
 from raftsafe.node.store.records import Record
 from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
@@ -146,7 +146,7 @@ async def _standings_by_pod(hub: Hub, subscriber_ids: list[int], evaluate: Evalu
 
 
 def concerns(record: Record, receipt: Receipt) -> bool:
-    """Return whether a pod asks for the secret, has it, uses it, or is granted it and takes all its granted secrets.
+    """Return whether a pod asks for the secret, has it, uses it, or is granted it and lists no secrets.
 
     It never concerns an init container, which exits by itself, or a sidecar that has sent BYE.
     """
@@ -154,7 +154,8 @@ def concerns(record: Record, receipt: Receipt) -> bool:
         return False
     if record.name in receipt.placed or record.name in receipt.want or _in_use(record.name, receipt):
         return True
-    takes_it_if_granted = not receipt.want and record.name not in receipt.excluded
+    is_asked_for = policy.asks_for(record.name, receipt.namespace, receipt.want, receipt.named)
+    takes_it_if_granted = is_asked_for and record.name not in receipt.excluded
     return record.name in receipt.former or (takes_it_if_granted and _is_granted(record, receipt))
 
 
@@ -196,8 +197,7 @@ def standing_of(newest: Record, receipt: Receipt, wall_ms: int, stale: bool, app
     reason, detail = _obstacle(due, newest, receipt, wall_ms) or _progress(due, receipt, stale, applied, newest.version)
     canary = newest.trying if due is newest and not is_applier else None
     is_healthy, problem = _health(due, receipt, wall_ms, canary, reason, detail, started_on_trial=started_on_trial)
-    # A pod that was left out counts only if that is the fault of the version on trial.
-    waited_for = reason not in reasons.NOT_WAITED_FOR or (reason == reasons.LEFT_OUT and is_healthy is False)
+    waited_for = reason not in reasons.NOT_WAITED_FOR
     if is_applier and _waits_for_room(newest, problem):
         is_healthy = None
         problem = ""
@@ -256,11 +256,6 @@ def _health(
     started_on_trial: bool,
 ) -> tuple[bool | None, str]:
     """Return a standing's `well` and `unwell`. `canary` is the one whose version the pod is meant to have, if any."""
-    # A pod without space for the secret has no health to report, unless the version on trial is what does not fit.
-    if reason == reasons.LEFT_OUT:
-        if canary is not None and _lost_to_canary(due, receipt, canary.before):
-            return False, f"it had the previous version, but has no room for this one: {detail}"
-        return None, ""
     since = 0 if canary is None or started_on_trial else canary.index
     is_healthy, problem = application_health(due, receipt, wall_ms, since)
     if started_on_trial and is_healthy:
@@ -305,19 +300,17 @@ def _failing_step(report: m.Report | None, is_judged: bool) -> str:
 
 def _uses(receipt: Receipt, name: str) -> bool:
     """Return whether the pod's application uses the secret, according to what the pod requests or names."""
-    return policy.uses_secret(name, receipt.want, receipt.volume.named if receipt.volume else ())
+    return policy.uses_secret(name, receipt.want, receipt.named)
 
 
 def _obstacle(due: Record, newest: Record, receipt: Receipt, wall_ms: int) -> tuple[str, str] | None:
     """Return the reason code and the detail if this node withholds the version `due` from the pod, or else None.
 
-    It does so if access is denied, if the pod has no space, or while the applier has not confirmed `newest`.
+    It does so if access is denied, or while the applier has not confirmed `newest`.
     """
     access = policy.check_access(due, receipt.namespace, receipt.serviceaccount, wall_ms)
     if not isinstance(access, policy.Allowed):
         return access.code, ""
-    if (why := why_left_out(receipt, due.name, newest.edited)) is not None:
-        return reasons.LEFT_OUT, why
     if newest.awaits_applier and not policy.is_applier(newest, receipt.namespace, receipt.serviceaccount):
         return reasons.APPLIER, ""
     return None
@@ -331,18 +324,6 @@ def _has_started(receipt: Receipt, name: str) -> bool:
 def _is_present(receipt: Receipt, wall_ms: int) -> bool:
     """Return whether this is a sidecar that is connected, or may be on its way to another node."""
     return receipt.mode != "init" and (receipt.connected or 0 <= wall_ms - receipt.since_ms < RECONNECT_GRACE_MS)
-
-
-def _lost_to_canary(record: Record, receipt: Receipt, before: int) -> bool:
-    """Return whether a pod that lacks space for the version on trial would have had the version `before` it.
-
-    That is the case if the secret has outgrown the pod's volume. It is also the case if the pod has the version on
-    trial, but its file with all secrets omits it and last contained version `before` or a later one.
-    """
-    if receipt.volume is not None and record.name in receipt.volume.outgrown:
-        return True
-    omitted = 0 if receipt.report is None else receipt.report.omitted.get(record.name, 0)
-    return omitted >= before and receipt.placed.get(record.name) == record.version
 
 
 def _in_use(name: str, receipt: Receipt) -> int | None:

@@ -11,10 +11,8 @@ from typing import Final, NamedTuple
 from msgspec import Struct
 
 from raftsafe.node.delivery import policy
-from raftsafe.node.delivery.ranking import NO_SHARE
 from raftsafe.node.delivery.receipts import Receipt
 from raftsafe.node.delivery.verifiers import Verifier
-from raftsafe.node.delivery.volume_budget import VolumeBudget
 from raftsafe.node.store.records import Record
 from raftsafe.sidecar.wire import messages as m
 
@@ -39,7 +37,7 @@ class Subscription:
     have: Mapping[str, int] = field(default_factory=dict)
     """The versions that it claims to have in its files."""
     want: frozenset[str] = frozenset()
-    """The secrets that it asks for. Empty means all that it is granted."""
+    """The secrets that it asks for. Empty means those of its namespace, and those in `named`."""
     mode: str = "run"
     """"run" for a sidecar, and "init" for an init container."""
     pinned: frozenset[str] = frozenset()
@@ -50,10 +48,6 @@ class Subscription:
     """The secrets in `want` or `named` that the pod does not wait for."""
     excluded: frozenset[str] = frozenset()
     """The secrets that it does not want, even if they are granted."""
-    room: int = 0
-    """The size of its volume in bytes, or 0 if unknown."""
-    inodes: int = 0
-    """The inodes of its volume, or 0 if unknown."""
     resumed: bool = False
     """Whether it has received secrets from this store before."""
     former: tuple[str, ...] = ()
@@ -156,14 +150,12 @@ class Subscriber:
     __slots__ = (
         "agent",
         "at_ms",
-        "batch_foreign_bytes",
         "batch_removals",
-        "batch_replaced_bytes",
         "blocked",
+        "brought",
         "denied",
         "error",
         "excluded",
-        "from_other_store",
         "holds",
         "id",
         "index",
@@ -172,13 +164,13 @@ class Subscriber:
         "is_full_pass",
         "is_new",
         "is_queued",
-        "is_resumed",
         "kept",
         "kept_changed",
         "lag_index",
         "lag_start_ms",
         "lost",
         "mode",
+        "named",
         "namespace",
         "needs_sync",
         "notify_kind",
@@ -193,7 +185,6 @@ class Subscriber:
         "queued_bytes",
         "remaining",
         "report",
-        "reported_left_out",
         "round",
         "serviceaccount",
         "since_ms",
@@ -205,7 +196,6 @@ class Subscriber:
         "verifier",
         "verifies",
         "versions",
-        "volume",
         "want",
         "wants_trials",
         "withdrawn",
@@ -235,11 +225,10 @@ class Subscriber:
         self.excluded = subscription.excluded or NOTHING
         self.pinned = subscription.pinned or NOTHING
         self.since_ms = wall_ms
-        self.volume: VolumeBudget | None = None
-        """The space for foreign secrets, or None if the sidecar lists all its secrets in `want`."""
-        if not subscription.want:
-            named = subscription.named or NOTHING
-            self.volume = VolumeBudget(self.namespace, named, subscription.room, subscription.inodes)
+        self.named = subscription.named or NOTHING
+        in_files = () if self.want else (*held, *subscription.former, *subscription.kept, *subscription.inherited)
+        self.brought = frozenset(name for name in in_files if not name.startswith(f"{self.namespace}/")) or NOTHING
+        """The secrets of other namespaces that it had when it connected. A running application may need them."""
 
         # What the sidecar has been sent. Only passes change these.
         self.versions = held
@@ -264,14 +253,8 @@ class Subscriber:
         """Whether it may have more secrets than one sidecar can have."""
         self.stale = stale
         """Whether it was last told that this node has no quorum or is lagging."""
-        self.reported_left_out = NO_SHARE.left_out
-        """The last LEFT_OUT that it was sent."""
         self.is_new = subscription.is_new
         """Whether the pod has no files yet. False once its first full set is sent."""
-        self.is_resumed = subscription.resumed
-        """Whether it has received secrets before, which may still wait in its memory. True after its first full set."""
-        self.from_other_store = frozenset(subscription.former) or NOTHING
-        """The secrets whose files are from another store. Empty once its first full set is sent."""
 
         # The current pass, and its batch (the frames since the last SYNC). Only passes change these.
         self.remaining: list[str] | None = None
@@ -282,14 +265,10 @@ class Subscriber:
         """Whether the batch has anything for the sidecar to apply."""
         self.batch_removals = 0
         """The number of GONE frames in the batch."""
-        self.batch_replaced_bytes = 0
-        """The size of the old versions that stay in the volume until the batch is written."""
-        self.batch_foreign_bytes = 0
-        """The size of the foreign secrets in the batch. Always 0 without a `volume`."""
 
         # The next pass. The hub adds to these, and a pass resets them when it begins.
         self.pending: set[str] | None = None
-        """The changed names to check, except foreign ones. None if there are none."""
+        """The changed names to check. None if there are none."""
         self.pending_full = True
         """Whether to check every name instead. A pass also sets it when it frees a slot after an overflow."""
         self.kept_changed: set[str] | None = None
@@ -335,6 +314,11 @@ class Subscriber:
         """The versions that its application started with, for secrets whose files have changed or been removed."""
         return {} if self.report is None else self.report.started or {}
 
+    def takes(self, name: str) -> bool:
+        """Return whether the pod gets a secret if that is granted."""
+        is_asked_for = policy.asks_for(name, self.namespace, self.want, self.named) or name in self.brought
+        return is_asked_for and name not in self.excluded
+
     def version_due(self, record: Record, wall_ms: int) -> Record:
         """Return the version of a secret that is meant for this pod. This does not check access."""
         pod = f"{self.namespace}/{self.pod}"
@@ -361,7 +345,7 @@ class Subscriber:
         if not self.tries_at_startup:
             return not policy.is_pinned(self.mode, self.pinned, name)
         is_starting = self.is_new and not in_pod
-        return is_starting and policy.uses_secret(name, self.want, self.volume.named if self.volume else ())
+        return is_starting and policy.uses_secret(name, self.want, self.named)
 
     def follow_canary(self, record: Record) -> None:
         """Note whether the canary of a secret asks this pod to repeat its check. The next SYNC says so."""
@@ -371,13 +355,8 @@ class Subscriber:
             self.needs_sync = True
 
     def mark_pending(self, name: str) -> None:
-        """Include a secret in the next pass, or make that a full pass if too many have changed.
-
-        A foreign secret is recorded in the volume budget instead, because it is sent only if there is space for it.
-        """
-        if self.volume is not None and self.volume.is_foreign(name):
-            self.volume.note_change(name, is_in_pod=name in self.versions)
-        elif not self.pending_full:
+        """Include a secret in the next pass, or make that a full pass if too many have changed."""
+        if not self.pending_full:
             if self.pending is None:
                 self.pending = {name}
             elif len(self.pending) < MAX_PENDING_NAMES:
@@ -417,12 +396,11 @@ class Subscriber:
         """Record that a SYNC is sent. With `completes_set`, it tells the sidecar that it has all its secrets."""
         self.stale = stale
         self.needs_sync = False
-        self.batch_removals = self.batch_replaced_bytes = self.batch_foreign_bytes = 0
+        self.batch_removals = 0
         self.unanswered_syncs = min(self.unanswered_syncs + 1, MAX_UNANSWERED_SYNCS)
         if completes_set:
             self.is_new = False
-            self.is_resumed = True
-            self.from_other_store = self.inherited = NOTHING
+            self.inherited = NOTHING
 
     def withdraw(self, name: str, record: Record | None) -> bool:
         """Record that the pod loses a secret, and return whether it had it."""
@@ -473,7 +451,7 @@ class Subscriber:
             excluded=self.excluded,
             report=report,
             pinned=self.pinned,
-            volume=self.volume,
+            named=self.named,
             denied=dict(self.denied) if self.denied else None,
             former=self.kept,
             pod_uid=self.pod_uid,

@@ -5,10 +5,7 @@ up all lead to the same pass, over more or fewer names. Nothing is decided from 
 against the store's current record and the current time. So a secret that was revoked while it waited is never sent, and
 a version never goes back.
 
-offers.py decides what is sent for each name. For a pod that takes all its granted secrets, a pass has three parts: the
-removal of foreign secrets (unnamed ones from other namespaces) that no longer fit, the pod's named and own secrets, and
-the foreign secrets that fit. Usually they are one batch. They are several if the pod could not hold the old and the new
-files at once, or if much foreign data would delay its own secrets.
+offers.py decides what is sent for each name.
 
 The hub schedules the passes and limits the work in each slice. Costs are in its units of work.
 """
@@ -17,9 +14,7 @@ from typing import Final
 
 from raftsafe.node.delivery import policy
 from raftsafe.node.delivery.offers import BYTES_PER_UNIT, CHECK_COST, COUNTERS, SEND_COST, Moment, Offers, SyncContext
-from raftsafe.node.delivery.subscriber import Action, Subscriber, Withheld
-from raftsafe.node.delivery.volume_budget import VolumeBudget
-from raftsafe.node.delivery.volume_planner import NO_PLAN
+from raftsafe.node.delivery.subscriber import Action, Subscriber
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names, reasons
 
@@ -62,11 +57,7 @@ class SubscriberSync:
         spent = 1
         while subscriber.remaining is not None or self._begin_pass(subscriber):
             assert subscriber.remaining is not None
-            spent += context.planner.take_effort()
             while subscriber.remaining:
-                if subscriber.batch_foreign_bytes > context.queue_limit:
-                    self._yield_to_own_secrets(subscriber)
-                    continue
                 cost = self._offers.offer(subscriber, subscriber.remaining[-1])
                 if cost is None:
                     return spent + self._block(subscriber)
@@ -96,10 +87,9 @@ class SubscriberSync:
         This moves the pending names to `subscriber.remaining`, and already sends the removals that must come first.
         """
         is_full = subscriber.pending_full
-        has_changes = is_full or subscriber.pending or subscriber.kept_changed
-        if not has_changes and not self._context.planner.needs_pass(subscriber, self._now.wall_ms):
+        if not (is_full or subscriber.pending or subscriber.kept_changed):
             return False
-        own_names = subscriber.pending or set()
+        to_check = subscriber.pending or set()
         subscriber.is_full_pass = is_full
         subscriber.needs_sync = False
         subscriber.pending = None
@@ -108,13 +98,9 @@ class SubscriberSync:
             self._withdraw_kept(subscriber)
         if is_full:
             subscriber.overflow = False
-            own_names = self._all_own_names(subscriber)
+            to_check = self._all_names(subscriber)
             self._context.counters["passes_full"] += 1
-        stack = _stack_by_priority(subscriber, own_names)
-        if subscriber.volume is not None:
-            foreign_names = self._make_space(subscriber, subscriber.volume, own_names)
-            stack = [*reversed(foreign_names), *stack]
-        subscriber.remaining = stack
+        subscriber.remaining = _stack_by_priority(subscriber, to_check)
         return True
 
     def _end_pass(self, subscriber: Subscriber) -> int:
@@ -163,75 +149,23 @@ class SubscriberSync:
         due = subscriber.version_due(record, self._now.wall_ms)
         return policy.withdraws_kept_value(due, subscriber.namespace, subscriber.serviceaccount, self._now.wall_ms)
 
-    def _all_own_names(self, subscriber: Subscriber) -> set[str]:
-        """Return every name that a subscriber may get or lose, except those of foreign secrets."""
-        if (volume := subscriber.volume) is None:
+    def _all_names(self, subscriber: Subscriber) -> set[str]:
+        """Return every name that a subscriber may get or lose."""
+        if subscriber.want:
             return {*subscriber.want, *subscriber.versions}
         granted = self._context.grants.own_names(subscriber.namespace, subscriber.serviceaccount)
-        return granted.union(volume.named, (name for name in subscriber.versions if not volume.is_foreign(name)))
-
-    def _make_space(self, subscriber: Subscriber, volume: VolumeBudget, own_names: set[str]) -> list[str]:
-        """Remove the foreign secrets that must leave the pod, and return those to offer after its own."""
-        plan = self._context.planner.plan(subscriber, own_names, self._now.wall_ms, self._now.index)
-        if plan is NO_PLAN:
-            return []
-        self._context.planner.add_effort(SEND_COST * len(plan.to_remove))
-        for name in plan.to_remove:
-            access = self._offers.check_current_access(subscriber, name)
-            if isinstance(access, policy.Allowed):
-                self._offers.evict(subscriber, name, reasons.LEFT_OUT)
-            else:
-                self._offers.withhold(subscriber, name, access.code)
-        if volume.share.left_out != subscriber.reported_left_out:
-            self._report_left_out(subscriber, volume.share.left_out)
-        if plan.sync_after_removals:
-            self._offers.send_sync(subscriber, ends_pass=False)
-            # After `no_space` the sidecar writes the removals alone, and a second SYNC makes it try the rest at once.
-            subscriber.needs_sync = subscriber.error == reasons.NO_SPACE
-        # The old versions of own secrets take space until a receipt confirms that they were replaced.
-        subscriber.batch_replaced_bytes = sum(volume.unconfirmed_swaps.values())
-        return plan.to_offer
-
-    def _report_left_out(self, subscriber: Subscriber, left_out: m.LeftOut) -> None:
-        """Tell the sidecar which foreign secrets do not fit. That message alone needs no SYNC."""
-        if left_out.names and not subscriber.reported_left_out.count:
-            # The first one is also denied by name, for the audit log and for a client that ignores LEFT_OUT.
-            self._offers.send_denied(subscriber, left_out.names[0], reasons.LEFT_OUT)
-            self.actions.append(Withheld(subscriber.id, left_out.names[0], reasons.LEFT_OUT))
-        subscriber.reported_left_out = left_out
-        needed_sync = subscriber.needs_sync
-        self._offers.send(subscriber, m.pack(left_out))
-        subscriber.needs_sync = needed_sync
-
-    def _yield_to_own_secrets(self, subscriber: Subscriber) -> None:
-        """End a batch that has much foreign data, so that it does not delay the pod's own secrets.
-
-        If those have changed again, the remaining foreign secrets move to the next pass, behind them.
-        """
-        assert subscriber.remaining is not None and subscriber.volume is not None
-        subscriber.batch_foreign_bytes = 0
-        if subscriber.is_full_pass and not subscriber.is_resumed:
-            return  # the first set of a new pod is one batch
-        self._offers.send_sync(subscriber, ends_pass=False)
-        if subscriber.pending or subscriber.pending_full:
-            for name in subscriber.remaining:
-                subscriber.volume.note_change(name, is_in_pod=name in subscriber.versions)
-            subscriber.remaining.clear()
+        return granted.union(subscriber.named, subscriber.brought, subscriber.versions)
 
 
-def _stack_by_priority(subscriber: Subscriber, own_names: set[str]) -> list[str]:
+def _stack_by_priority(subscriber: Subscriber, to_check: set[str]) -> list[str]:
     """Return these names as a stack, with the first one to offer at the end.
 
-    Secrets that the pod has come first, so that removals free space. Named secrets come before unnamed ones. The
-    rest is alphabetical, unless there are far more names than a pod can hold.
+    Secrets that the pod has come first, so that removals free space. The rest is alphabetical, unless there are far
+    more names than a pod can hold.
     """
-    if len(own_names) <= 1:
-        return list(own_names)
-    in_pod = subscriber.versions
-    volume = subscriber.volume
-    stack = sorted(own_names, reverse=True) if len(own_names) <= 2 * names.MAX_SECRETS else list(own_names)
-    if volume is not None and volume.named:
-        stack.sort(key=lambda name: (name in in_pod, name in volume.named))
-    elif subscriber.is_full_pass:
-        stack.sort(key=in_pod.__contains__)
+    if len(to_check) <= 1:
+        return list(to_check)
+    stack = sorted(to_check, reverse=True) if len(to_check) <= 2 * names.MAX_SECRETS else list(to_check)
+    if subscriber.is_full_pass:
+        stack.sort(key=subscriber.versions.__contains__)
     return stack

@@ -140,7 +140,10 @@ def _reduced_to(secret: str, pod: Pod) -> Pod:
     def reduced(secrets: frozenset[str]) -> frozenset[str]:
         return (secrets & {secret} or frozenset({_OTHER_SECRETS})) if secrets else secrets
 
-    requests = (pods.Request(mode, reduced(named), excluded & {secret}) for mode, named, excluded in pod.sidecars)
+    requests = (
+        each._replace(named=reduced(each.named), excluded=each.excluded & {secret}, rendered=each.rendered & {secret})
+        for each in pod.sidecars
+    )
     return pod._replace(
         sidecars=list(dict.fromkeys(requests)), variables=reduced(pod.variables), reads=pod.reads.reduced_to(secret)
     )

@@ -129,7 +129,7 @@ class Tally:
         # A pod that does not get the secret cannot hold up its rotation.
         if standing.reason == reasons.NOT_GRANTED:
             return None
-        if standing.reason in OUTSIDE_WINDOW or standing.reason == reasons.LEFT_OUT:
+        if standing.reason in OUTSIDE_WINDOW:
             return _holdup_while_withheld(standing, record.version)
         # Its files lack the version, or its sidecar has sent no receipt since it connected.
         if standing.reason or not receipt.at_ms:

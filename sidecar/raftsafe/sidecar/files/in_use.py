@@ -15,7 +15,6 @@ Other terms:
   is None if those versions are unknown.
 - A *former* secret has its value from a store that has since been recreated or restored, so its version cannot be
   compared with those of the current store.
-- A foreign secret is *omitted* if a rendered file, which combines several secrets, cannot hold it.
 - The *overlap fields* hold the previous and the next value of a field during a rotation.
 """
 
@@ -42,8 +41,6 @@ class Usage(NamedTuple):
     """The version at startup of each pinned secret that has changed since. None if unknown, or if nothing is pinned."""
     missing: tuple[str, ...] = ()
     """The secrets that a replacement pod would wait for."""
-    omitted: Mapping[str, tuple[int, str]] | None = None
-    """For each foreign secret that a rendered file cannot hold: its version as in Report.omitted, and that file."""
 
 
 def restarts_on_change(settings: Settings) -> bool:
@@ -120,27 +117,22 @@ def is_unused_change(settings: Settings, secret: str, old: Fields, new: Fields, 
 
 
 def usage(settings: Settings, files: Manifest, own_namespace: str) -> Usage:
-    """Return the versions that the application started with, and the secrets that are missing or omitted.
+    """Return the versions that the application started with, and the secrets that are missing.
 
-    Without pinned or replaced secrets, a pod reports only the omitted ones. A former secret counts as missing, because
+    Without pinned or replaced secrets, a pod reports nothing. A former secret counts as missing, because
     the current store would not deliver it to a new pod.
     """
     pinned_names = names.qualified(pinned_secrets(settings), own_namespace)
-    # If several files omit a secret, the entry with the highest version comes last and is reported.
-    omissions = sorted(
-        (version, path, name) for path, versions in files.omitted.items() for name, version in versions.items()
-    )
-    omitted = {name: (version, path) for version, path, name in omissions if name in files.secrets} or None
     if not pinned_names and not settings.replaced:
-        return Usage(omitted=omitted)
+        return Usage()
     # The secrets that the pod names, and that the current store has not delivered.
     missing = named_secrets(settings, own_namespace) - (files.secrets.keys() - files.former)
     if any(rule.format == TEMPLATE and not rule.secrets for rule in settings.render):
         missing |= files.former  # the template may need any of them, and a new pod would not get them
     if files.started is None or not pinned_names:
-        return Usage(None, tuple(sorted(missing)), omitted)
+        return Usage(None, tuple(sorted(missing)))
     started = {name: version for name, version in files.started.items() if names.is_pinned(pinned_names, name)}
-    return Usage(started, tuple(sorted(missing)), omitted)
+    return Usage(started, tuple(sorted(missing)))
 
 
 def next_started_versions(

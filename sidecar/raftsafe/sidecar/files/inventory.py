@@ -14,13 +14,10 @@ from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from raftsafe.sidecar.files import room
 from raftsafe.sidecar.log import first_few
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names, reasons
 
-MAX_FOREIGN_FLOORS: Final = 16
-"""Removed foreign secrets whose floors are kept. More would let other namespaces fill the manifest."""
 MAX_REPORTED_FLOORS: Final = 32
 """Removed secrets whose floors HELLO reports."""
 
@@ -72,7 +69,7 @@ def _missing_fields(fields: Iterable[str], new: m.Secret) -> frozenset[str]:
 
 
 class Inventory:
-    """The secrets of one sidecar. An empty `want` requests everything that is granted to the pod."""
+    """The secrets of one sidecar. With an empty `want`, the node chooses them."""
 
     def __init__(self, want: tuple[str, ...], saved: SavedState, optional: tuple[str, ...] = ()) -> None:
         self._required = tuple(name for name in want if name not in optional)
@@ -106,10 +103,6 @@ class Inventory:
         """Whether this process has received a full SYNC."""
         self.denied: dict[str, str] = {}
         """The latest reason code for each secret that a node withheld or removed."""
-        self.room = room.UNKNOWN
-        """The capacity of the volume, which also tells which secrets are foreign."""
-        self.left_out = m.LeftOut()
-        """The node's latest list of foreign secrets that do not fit."""
         self._named_on_stream: set[str] = set()
         """The secrets that this stream's HELLO reported or its node sent. A full SYNC removes all others."""
         self._staged: dict[str, m.Secret | None] = {}
@@ -194,7 +187,6 @@ class Inventory:
         `heir` means that its store was restored from the current one, and so has every secret that still exists.
         """
         self._is_restored = heir
-        self.left_out = m.LeftOut()
         if store and self.store and store != self.store:
             self.awaited_store = store
             self._named_on_stream.clear()  # the versions in HELLO mean nothing to another store
@@ -240,31 +232,12 @@ class Inventory:
     def _evictable_secrets(self) -> set[str]:
         """Return the former secrets that may be removed to make room.
 
-        The node does not count former secrets when it decides how much fits into the pod. Foreign ones may always be
-        evicted. While the first SYNC of a restored store is awaited, any may be, because that store sends every secret
-        that still exists. A secret with a staged or committed change is never evicted.
+        While the first SYNC of a restored store is awaited, any may be, because that store sends every secret that
+        still exists. A secret with a staged or committed change is never evicted.
         """
-        # Once the awaited store is adopted, everything that the pod holds is from a former store.
-        former = self.held.keys() if self.awaited_store else self.former
-        is_restored = self.awaited_store and self._is_restored
-        return {
-            name
-            for name in former - self._staged.keys() - self._committed.keys()
-            if is_restored or self.room.is_foreign(name)
-        }
-
-    def set_room(self, volume: room.VolumeCapacity) -> None:
-        """Record the measured capacity of the volume, which also defines the secrets that count as foreign."""
-        self.room = volume
-
-    def receive_left_out(self, left_out: m.LeftOut) -> None:
-        """Record the node's latest list of foreign secrets that do not fit into the pod."""
-        self.left_out = left_out
-
-    def evict_former_secrets(self) -> None:
-        """Commit the removal of foreign secrets from a former store, because the volume is full."""
-        if not self.awaited_store:
-            self._committed.update(dict.fromkeys(self._evictable_secrets()))
+        if not (self.awaited_store and self._is_restored):
+            return set()
+        return self.held.keys() - self._staged.keys() - self._committed.keys()
 
     def stage_removal(self, gone: m.Gone) -> None:
         """Record why a secret is gone, and stage its removal if the pod has it from this store or is about to."""
@@ -306,9 +279,6 @@ class Inventory:
             for name in (self.held.keys() | self._committed.keys()) - self._named_on_stream:
                 if self._upcoming_version(name):  # in the files, or committed on an earlier stream and revoked since
                     self._staged[name] = None
-        # Evict former secrets if they would take the pod over its limit.
-        if self.former and len(self._secrets_after_changes()) > names.MAX_SECRETS:
-            self._staged.update(dict.fromkeys(self._evictable_secrets()))
         removed = [
             f"{name} will be removed: {self.denied.get(name, 'not part of the set')}"
             for name, change in self._staged.items()
@@ -493,10 +463,6 @@ class Inventory:
                 floors[name] = max(change.version, floors.get(name, 0))
             elif name in self.former:
                 floors.setdefault(name, 1)  # so that a file rendered from it counts as removed, and not as failed
-        foreign = [name for name in floors if not self._want and self.room.is_foreign(name)]
-        removed_foreign = [name for name in foreign if not self._upcoming_version(name) and name not in self.former]
-        for name in removed_foreign[:-MAX_FOREIGN_FLOORS]:  # all but the newest
-            del floors[name]
         # Keep floors for as many removed secrets as a pod may hold, which is what the manifest has room for.
         surplus = len(floors) - 2 * names.MAX_SECRETS
         for name in [name for name in floors if name not in self.held][: max(surplus, 0)]:

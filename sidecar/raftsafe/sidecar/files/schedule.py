@@ -112,9 +112,6 @@ class WriteSchedule:
         """Record a failed write and schedule a retry. If removals are pending, try them alone at once."""
         self.error = code
         self._retry_at = now + RETRY_SECONDS
-        if code == reasons.NO_SPACE:
-            # Make room by removing other namespaces' secrets that are left from a store that was replaced.
-            self._inventory.evict_former_secrets()
         removals = None if update.partial else self._inventory.removals(has_failed=True, withdrawn=update.withdrawn)
         if removals is not None:
             return self._start(now, removals)

@@ -36,7 +36,7 @@ def trial_of(files: Manifest, on_trial: Mapping[str, int] | None, *, restarts: b
     """Return the state of a held pod's trial.
 
     `on_trial` is what the node has said about these files, or None if it has not. `restarts` is whether the application
-    reads its secrets only at startup. Even then, some changes cause no restart, such as a foreign secret's removal.
+    reads its secrets only at startup. Even then, some changes cause no restart, such as that of an unused field.
     """
     if restarts:
         # A later version that changes nothing for the application is not in `started`.

@@ -1,11 +1,10 @@
 """Records the rendered files of the next generation, and what becomes of one that fails."""
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import Final
 
 from raftsafe.sidecar.files.generations import RenderedFile
-from raftsafe.sidecar.log import first_few
 
 OUTDATED_CHECKSUM: Final = 0
 """The checksum of a file that is kept although it is outdated, so that the next plan renders it again."""
@@ -36,22 +35,12 @@ class RenderPlan:
     """For each failed file that is written with the secrets that it can hold, the secrets that it lacks."""
     outdated_if_failed: dict[str, set[str]] = field(default_factory=dict)
     """For each file, the secrets that it lacks or has outdated values for if rendering fails."""
-    foreign: dict[str, set[str]] = field(default_factory=dict)
-    """For each template's path, the foreign secrets that the template can see."""
     withdrawn: frozenset[str] = frozenset()
     """The secrets of which this update withdraws a value: that of one field, or all."""
     variables: frozenset[str] = frozenset()
     """The paths of the files that hold containers' variables."""
     template_checksums: dict[str, int] = field(default_factory=dict)
     """For each template that is attempted or keeps its failure, the checksum of its rule and text."""
-
-    def record_omitted(self, path: str, names: Iterable[str]) -> None:
-        """Record that a file was rendered without these foreign secrets, and add a warning."""
-        if omitted := sorted(names):
-            self.rendered[path] = replace(self.rendered[path], omitted=tuple(omitted))
-            self.warnings += (
-                f"{path} cannot contain {first_few(omitted)} from other namespaces, and is rendered without them",
-            )
 
     def record_failure(self, path: str, error: str) -> None:
         """Record that a file could not be rendered. Its current content stays, unless that may hold a removed

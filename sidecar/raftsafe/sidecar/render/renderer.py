@@ -6,8 +6,7 @@ ones are read from the current files. Built-in formats are rendered at once, and
 
 A file that fails, or does not fit in the volume, keeps its content and is retried, while other files are still updated.
 If it may contain a removed secret or field, it is dropped instead, until it can be rendered. So is a file with
-variables, because a container must not start with outdated ones. A foreign secret (see foreign.py) never makes a
-file fail.
+variables, because a container must not start with outdated ones.
 
 If a rendered file takes a secret's own path, the secret's files move to the directory RAW.
 
@@ -26,14 +25,13 @@ import msgpack
 
 from raftsafe.sidecar.files.generations import Generations, RenderedFile
 from raftsafe.sidecar.files.manifest import RAW, paths_collide
-from raftsafe.sidecar.files.room import VolumeCapacity
 from raftsafe.sidecar.render.plan import OUTDATED_CHECKSUM, RenderPlan
 from raftsafe.sidecar.settings.render_rules import ENVIRON, MAX_TEMPLATE_CHARACTERS, REPLACED, TEMPLATE, RenderRule
 from raftsafe.sidecar.settings.replacement import Volume
 from raftsafe.sidecar.wire.messages import Secret
-from raftsafe.sidecar.wire.names import MAX_SECRETS
+from raftsafe.sidecar.wire.names import MAX_SECRETS, qualified, quoted_in
 lazy from raftsafe.sidecar import child_process
-lazy from raftsafe.sidecar.render import foreign, formats, replaced
+lazy from raftsafe.sidecar.render import formats, replaced
 lazy from raftsafe.sidecar.render import inputs as template_inputs
 lazy from raftsafe.sidecar.render.crashes import Crashes
 lazy from raftsafe.sidecar.render.formats import RemovedSecretError, RenderError
@@ -152,17 +150,13 @@ class Renderer:
             if name not in plan.secrets:  # otherwise an earlier rule has read it
                 plan.secrets[name] = self._read_fields(name, changes)
         secrets = {name: plan.secrets[name] for name in names}
-        # A secret from another namespace is foreign unless the rule or its template names it.
-        named_by_rule = frozenset((*listed, *foreign.secret_literals(template)))
-        foreign_names = set(filter(VolumeCapacity(own_namespace, named_by_rule).is_foreign, names))
         if rule.format == TEMPLATE:
             plan.templates.append((rule.path, template, names))
-            plan.foreign[rule.path] = foreign_names
             plan.rendered[rule.path] = RenderedFile(checksum, None, rule.mode)
         elif rule.replaces:
             self._render_replaced(plan, rule, checksum, secrets)
         else:
-            self._render_built_in(plan, rule, checksum, secrets, foreign_names, own_namespace)
+            self._render_built_in(plan, rule, checksum, secrets, own_namespace)
 
     def _repeat_failure(self, path: str, checksum: int, changes: Changes, changed_inputs: set[str]) -> None:
         """Raise the last RenderError of a template again, if only other secrets have changed since.
@@ -199,16 +193,10 @@ class Renderer:
         return (already_outdated | changed) & inputs
 
     def _render_built_in(
-        self,
-        plan: RenderPlan,
-        rule: RenderRule,
-        checksum: int,
-        secrets: formats.Secrets,
-        foreign_names: set[str],
-        own_namespace: str,
+        self, plan: RenderPlan, rule: RenderRule, checksum: int, secrets: formats.Secrets, own_namespace: str
     ) -> None:
-        """Render a built-in format into the plan, with as many foreign secrets as it can hold. Raises RenderError."""
-        included: formats.Secrets = {name: fields for name, fields in secrets.items() if name not in foreign_names}
+        """Render a built-in format into the plan. Raises RenderError."""
+        included = secrets
         try:
             data = formats.render(rule, included, own_namespace)
         except RenderError as error:
@@ -222,13 +210,8 @@ class Renderer:
             plan.incomplete[rule.path] = included.keys() - renderable.keys()
             included = renderable
             checksum = OUTDATED_CHECKSUM
-        if foreign_names:
-            candidates = {name: fields for name, fields in secrets.items() if name in foreign_names}
-            included = foreign.add_fitting(rule, included, candidates, own_namespace)
-            data = formats.render(rule, included, own_namespace)
         plan.warnings += tuple(formats.warnings(rule, included, own_namespace))
         plan.rendered[rule.path] = RenderedFile(checksum, data, rule.mode)
-        plan.record_omitted(rule.path, foreign_names - included.keys())
 
     def without_largest(self, plan: RenderPlan) -> RenderPlan | None:
         """Return the plan to try if this one does not fit in the volume, or None if no file can keep its content.
@@ -256,12 +239,14 @@ class Renderer:
         return smaller
 
     def named(self, own_namespace: str) -> frozenset[str]:
-        """Return the full names of the secrets that the rules list, or that their templates quote."""
-        names = [name for rule in self._rules for name in rule.secrets]
+        """Return the full names of the secrets that the rules list, or that their templates quote and can read."""
+        names = {name for rule in self._rules for name in qualified(rule.secrets, own_namespace)}
         for rule in self._rules:
             with contextlib.suppress(RenderError):
-                names += foreign.secret_literals(_load_template(rule))
-        return frozenset(formats.qualified(name, own_namespace) for name in list(dict.fromkeys(names))[:MAX_SECRETS])
+                if template := _load_template(rule):
+                    quoted = list(qualified(quoted_in(template), own_namespace))
+                    names.update(template_inputs.readable(template, quoted, own_namespace))
+        return frozenset(sorted(names)[:MAX_SECRETS])
 
     def unrendered(self, plan: RenderPlan) -> frozenset[str]:
         """Record which files of a written plan are outdated, and return the secrets whose current value they lack.
@@ -322,7 +307,7 @@ async def render_templates(plan: RenderPlan, own_namespace: str, crashes: Crashe
     With `crashes`, a template that keeps getting the sidecar killed fails without an attempt.
     """
     if crashes is None:
-        return await _render_group(plan, own_namespace)
+        return await _render_in_child(plan, own_namespace)
     sources = plan.templates
     paths = [path for path, _, _ in sources]
     plan = _without_templates(plan)
@@ -340,7 +325,7 @@ async def render_templates(plan: RenderPlan, own_namespace: str, crashes: Crashe
     for group in groups:
         attempted = [path for path, _, _ in group]
         with crashes.attempt(attempted):
-            plan = await _render_group(replace(plan, templates=group), own_namespace)
+            plan = await _render_in_child(replace(plan, templates=group), own_namespace)
         crashes.on_survived(attempted)
     return plan
 
@@ -350,36 +335,6 @@ def _without_templates(plan: RenderPlan) -> RenderPlan:
     return replace(
         plan, rendered=dict(plan.rendered), failures=dict(plan.failures), dropped=dict(plan.dropped), templates=[]
     )
-
-
-async def _render_group(plan: RenderPlan, own_namespace: str) -> RenderPlan:
-    """Render the plan's templates. One that fails is retried with fewer foreign secrets, and then with none."""
-    result = await _render_in_child(plan, own_namespace)
-    # For each template that failed, find a subset of its foreign secrets with which it succeeds.
-    omitted_by_path: dict[str, set[str]] = {}
-    for path, template, names in plan.templates:
-        if _has_new_content(result, path) or not (foreign_names := plan.foreign.get(path)):
-            continue
-        for kept in foreign.retry_subsets({name: plan.secrets[name] for name in foreign_names}):
-            omitted = foreign_names.difference(kept)
-            source = (path, template, [name for name in names if name not in omitted])
-            if _has_new_content(await _render_in_child(replace(plan, templates=[source]), own_namespace), path):
-                omitted_by_path[path] = omitted
-                break
-    # Render all templates once more, each with the subset that was found for it.
-    if omitted_by_path:
-        sources = [
-            (path, text, sorted(set(visible) - omitted_by_path.get(path, set())))
-            for path, text, visible in plan.templates
-        ]
-        result = await _render_in_child(replace(plan, templates=sources), own_namespace)
-        for path, omitted in omitted_by_path.items():
-            result.record_omitted(path, omitted if _has_new_content(result, path) else ())
-    return result
-
-
-def _has_new_content(plan: RenderPlan, path: str) -> bool:
-    return path in plan.rendered and plan.rendered[path].data is not None
 
 
 async def _render_in_child(plan: RenderPlan, own_namespace: str) -> RenderPlan:

@@ -61,7 +61,7 @@ class Settings:
     ca_file: str = ""
     token_file: str = ""
     secrets: tuple[str, ...] = ()
-    """The secrets to request. Empty means everything that is granted to the pod."""
+    """The secrets to request. Empty means the granted ones of the pod's namespace, and those that `render` names."""
     pod: str = "unknown"
     deadline: float = 60.0
     """Seconds for which `init` or `check` waits for the first complete set."""
@@ -88,6 +88,8 @@ class Settings:
     verify_route: routes.Route = routes.LOOPBACK
     watches_reads: bool = False
     """Whether a running pod has a `verify` request, and does not say in `notify` how it gets a new value."""
+    conditional_secrets: tuple[str, ...] = ()
+    """From SAFE_OPTIONAL_SECRETS: those of `secrets` that a template reads only under a condition."""
 
     @property
     def visible_directory(self) -> str:
@@ -101,10 +103,11 @@ class Settings:
 
     @property
     def optional_secrets(self) -> tuple[str, ...]:
-        """The private secrets that the pod uses if they are delivered, but does not wait for."""
+        """The secrets that the pod uses if they are delivered, but does not wait for."""
         required = {name for rule in self.render for name in set(rule.secrets) - rule.optional_secrets}
         optional = {name for rule in self.render for name in rule.optional_secrets} - required
-        return tuple(name for name in self.private_secrets if name in optional)
+        private = (name for name in self.private_secrets if name in optional)
+        return (*private, *(name for name in self.conditional_secrets if name not in required | optional))
 
     @property
     def excluded_secrets(self) -> tuple[str, ...]:
@@ -135,13 +138,13 @@ def _parse_nodes(text: str) -> tuple[Node, ...]:
     return nodes
 
 
-def _parse_secrets(text: str) -> tuple[str, ...]:
-    wanted = _split_list(text)
+def _read_secrets(env: Mapping[str, str], key: str) -> tuple[str, ...]:
+    wanted = _split_list(env.get(key, ""))
     for name in wanted:
         if not names.is_secret(name):
-            raise VariableError("SAFE_SECRETS", f": {name!r} is not namespace/name")
+            raise VariableError(key, f": {name!r} is not namespace/name")
     if len(wanted) > names.MAX_SECRETS:
-        raise VariableError("SAFE_SECRETS", f" lists {len(wanted)} secrets, the limit is {names.MAX_SECRETS}")
+        raise VariableError(key, f" lists {len(wanted)} secrets, the limit is {names.MAX_SECRETS}")
     return wanted
 
 
@@ -294,7 +297,8 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         nodes=_parse_nodes(env.get("SAFE_NODES", "")),
         ca_file=_read_required_path(env, "SAFE_CA_FILE"),
         token_file=_read_required_path(env, "SAFE_TOKEN_FILE"),
-        secrets=_parse_secrets(env.get("SAFE_SECRETS", "")),
+        secrets=_read_secrets(env, "SAFE_SECRETS"),
+        conditional_secrets=_read_secrets(env, "SAFE_OPTIONAL_SECRETS"),
         pod=_check_pod_name(env.get("SAFE_POD") or socket.gethostname() or "unknown"),
         deadline=_read_seconds(env, "SAFE_DEADLINE", 60.0, 0.1),
         file_mode=_parse_file_mode(env.get("SAFE_FILE_MODE") or "0444"),

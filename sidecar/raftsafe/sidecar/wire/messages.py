@@ -23,8 +23,6 @@ MAX_DELAY_MS: Final = 3_600_000
 """No peer may make the other wait for more than an hour."""
 MAX_UNRENDERED: Final = 64
 """The maximum names in each of a Report's lists. `placed` may already fill half of the frame."""
-MAX_EXAMPLES: Final = 8
-"""The maximum names that a node lists in a LEFT_OUT."""
 MAX_STARTED: Final = 1024
 """The maximum entries in `started`, so that it fits the frame. With more, the key is omitted, which means unknown."""
 
@@ -58,7 +56,7 @@ class Hello(Declared):
     have: Versions = field(default_factory=dict)
     """The versions in the pod's files."""
     want: Names = ()
-    """The requested secrets. Empty requests everything that is granted."""
+    """The requested secrets. Empty requests the granted ones of the pod's namespace, and those in `named`."""
     mode: Annotated[str, codec.one_of(("run", "init"), "neither run nor init")] = "run"
     store: Annotated[Word, OMIT_EMPTY] = ""
     """The identity of the store that `have` and `index` refer to, or "" if unknown."""
@@ -66,10 +64,6 @@ class Hello(Declared):
     """The secrets that the application reads only at startup. A name without a namespace is in the pod's."""
     named: Annotated[Names, OMIT_EMPTY] = ()
     """If `want` is empty: the secrets of any namespace that the pod's variables and rendered files name."""
-    room: Annotated[Number, OMIT_EMPTY] = 0
-    """If `want` is empty: the bytes that the volume has for secrets, or 0 if unknown."""
-    inodes: Annotated[Number, OMIT_EMPTY] = 0
-    """If `want` is empty: the inodes that the volume has for secrets, or 0 if unknown."""
     former: Annotated[Names, OMIT_EMPTY] = ()
     """The secrets that the pod still has from a store before `store`."""
     tries_at_startup: Annotated[Flag, OMIT_EMPTY] = False
@@ -138,11 +132,6 @@ class Report(Declared):
     """The secrets that a new pod would wait for. Only a pod with pinned or replaced secrets reports them."""
     notify_check: Annotated[Text, OMIT_EMPTY] = ""
     """Why a signal would not reach the application now, and how to fix that. The application may still be starting."""
-    omitted: Mapping[str, int] = field(default_factory=dict)
-    """The secrets of other namespaces that are in place, but that a file of all secrets cannot hold. Each maps to the
-    last version that the file held if the secret's own change excluded it, and otherwise to 0. Receipt encodes this
-    field.
-    """
     held: Annotated[Text, OMIT_EMPTY] = ""
     """While the pod is kept from becoming Ready: the last answer of its health check, or that there is none."""
     held_for: Annotated[Versions, OMIT_EMPTY] = field(default_factory=dict)
@@ -171,13 +160,6 @@ class Report(Declared):
             del body["unread"][MAX_UNRENDERED:]
         return body
 
-    @classmethod
-    def from_body(cls, body: codec.Body) -> Self:
-        """Decode a report without `omitted`, which Receipt decodes. Raises ProtocolError."""
-        *before_omitted, held, held_for, verified, listens, unread = codec.decode(cls, body)
-        values: list[Any] = [*before_omitted, {}, held, held_for, verified, listens, unread]
-        return cls(*values)
-
 
 @dataclass(frozen=True, slots=True)
 class Receipt(Declared):
@@ -194,20 +176,14 @@ class Receipt(Declared):
     """Its keys share this message's body."""
 
     def to_body(self) -> dict[str, Any]:
-        """Encode the receipt and its report as one body. `omitted` becomes a list in the sorted order of `placed`."""
-        body = codec.encode(self) | self.report.to_body()
-        if self.report.omitted:
-            body["omitted"] = [self.report.omitted.get(name) for name in sorted(self.placed)]
-        return body
+        """Encode the receipt and its report as one body."""
+        return codec.encode(self) | self.report.to_body()
 
     @classmethod
     def from_body(cls, body: codec.Body) -> Self:
         """Decode a receipt and its report. Raises ProtocolError."""
         index, placed, error, at_ms = codec.decode(cls, body)
-        report = Report.from_body(body)
-        if "omitted" in body:
-            report = replace(report, omitted=codec.versions_by_position("omitted", body["omitted"], sorted(placed)))
-        return cls(index, placed, error, at_ms, report)
+        return cls(index, placed, error, at_ms, Report.from_body(body))
 
 
 @dataclass(frozen=True, slots=True)
@@ -348,29 +324,15 @@ class Denied(Declared):
     message: Text
 
 
-@dataclass(frozen=True, slots=True)
-class LeftOut(Declared):
-    """From the node: granted secrets of other namespaces that do not fit into this pod.
-
-    It replaces the previous LeftOut. At the start of a stream, nothing is left out.
-    """
-
-    TYPE: ClassVar[int] = 24
-    count: Number = 0
-    names: Names = ()
-    """The first few of the `count` secrets."""
-    why: Text = ""
-
-
 ClientMessage = Hello | Receipt | Token | Bye | Ping | Pong
-NodeMessage = Welcome | Refused | Secret | Gone | Sync | Stale | Goaway | Denied | LeftOut | Ping | Pong
+NodeMessage = Welcome | Refused | Secret | Gone | Sync | Stale | Goaway | Denied | Ping | Pong
 Message = ClientMessage | NodeMessage
 
 FROM_CLIENT: Final[dict[int, type[ClientMessage]]] = {
     kind.TYPE: kind for kind in (Hello, Receipt, Token, Bye, Ping, Pong)
 }
 FROM_NODE: Final[dict[int, type[NodeMessage]]] = {
-    kind.TYPE: kind for kind in (Welcome, Refused, Secret, Gone, Sync, Stale, Goaway, Denied, LeftOut, Ping, Pong)
+    kind.TYPE: kind for kind in (Welcome, Refused, Secret, Gone, Sync, Stale, Goaway, Denied, Ping, Pong)
 }
 
 

@@ -4,7 +4,7 @@ A name becomes a path in the pod, so an invalid one is refused and never repaire
 """
 
 import re
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Iterator
 from typing import Final
 
 _LABEL: Final = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
@@ -12,6 +12,8 @@ _NAMESPACE = re.compile(_LABEL)
 _SECRET = re.compile(rf"{_LABEL}/[a-z0-9](?:[a-z0-9.-]{{0,251}}[a-z0-9])?")
 _FIELD = re.compile(r"\.?[A-Za-z0-9_-][A-Za-z0-9._-]*")
 _FIRST_FIELD = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,252}")
+_QUOTED = re.compile(r"""(?=["']([a-z0-9./-]{1,317})["'])""")
+"""Matches quoted text that is short enough for a secret's name. The lookahead lets matches overlap."""
 
 MAX_SECRETS: Final = 2048
 """The secrets that one sidecar may hold. 2048 of the longest names (317 bytes) with versions fit one HELLO frame."""
@@ -57,6 +59,12 @@ def is_first_field(text: str) -> bool:
     It requires that the name starts with a letter or digit, and has no `..`.
     """
     return _FIRST_FIELD.fullmatch(text) is not None and ".." not in text
+
+
+def quoted_in(template: str) -> Iterator[str]:
+    """Yield the string literals of a template that could be a secret's name, with or without a namespace."""
+    # is_secret() needs a namespace, for which `own` is a placeholder.
+    return (text for text in _QUOTED.findall(template) if is_secret(text if "/" in text else f"own/{text}"))
 
 
 def qualified(names: Iterable[str], namespace: str) -> frozenset[str]:

@@ -3,7 +3,7 @@
     client                                   node
     OPEN    HELLO                     ->     OPEN
     OPEN                              <-     WELCOME  (then both are GREETED)   or  REFUSED (then both are CLOSED)
-    GREETED                           <-     (SECRET | GONE)* SYNC, DENIED, LEFT_OUT, STALE, at any time
+    GREETED                           <-     (SECRET | GONE)* SYNC, DENIED, STALE, at any time
     GREETED RECEIPT, TOKEN            ->
     GREETED PING / PONG              <->
     GREETED BYE                       ->     or   <- GOAWAY, REFUSED      (then both are CLOSED)

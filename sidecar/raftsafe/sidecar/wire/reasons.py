@@ -148,10 +148,6 @@ CANARY_WAIT: Final = _reason(
 """A node refuses the HELLO of a new pod with this code. It is no failure, and the sidecar keeps asking."""
 NOT_CURRENT: Final = _reason(
     "not_current", denied="this pod is its applier, and applications may use other values than this node has")
-LEFT_OUT: Final = _reason(
-    "left_out", denied="the pod's own secrets come first, and not all secrets from other namespaces fit",
-    remedy="list {name} in the pod's annotation raftsafe.io/secrets; if the volume is full, increase raftsafe.io/size",
-    rollout="left out")
 NOT_PLACED: Final = _reason("not_placed")  # the secret was received, but is not in the files yet
 POD_BEHIND: Final = _reason("behind", rollout="has not received it yet")
 """The pod has an older version than the store. It has the same code as NODE_BEHIND."""
@@ -173,8 +169,8 @@ NOT_INJECTED: Final = _event(
     "this pod has raftsafe.io/inject, but was created without the sidecar; delete it so that it is recreated")
 RESTARTS_OFF: Final = _event(
     "RestartsOff",
-    "this pod requests a restart when its secrets change, but safe-control lacks the permission: run `safe "
-    "install --restart-workloads`, with all other options of the installation")
+    "this pod requests a restart when its secrets change, but safe-control lacks the permission: apply the "
+    "manifests of `safe install --restart-workloads`")
 RESTART_DUE: Final = _event(
     "RestartDue", "its secrets have changed, but it still runs with the old ones: check the rollout of its workload")
 NOT_RESTARTED: Final = _event(
@@ -186,7 +182,7 @@ NOT_WELL: Final = _event("NotWell", "the application is unhealthy with its curre
 
 GONE: Final = frozenset(reason.code for reason in TABLE if reason.removes)
 """The codes of GONE. A client accepts no other code for a removal."""
-NOT_WAITED_FOR: Final = frozenset({NOT_GRANTED, LEFT_OUT})
+NOT_WAITED_FOR: Final = frozenset({NOT_GRANTED})
 """A pod in one of these states does not get the secret, and a rollout does not wait for it."""
 STATUS: Final = {reason.code: reason.status for reason in TABLE if reason.status}
 TITLES: Final = {reason.code: reason.title for reason in TABLE if reason.title}

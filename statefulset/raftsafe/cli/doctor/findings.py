@@ -18,7 +18,6 @@ from raftsafe.cli.doctor.checks import (
     pods,
     quotas,
     restart,
-    reveal,
     rotations,
     safesecrets,
     storage,
@@ -69,7 +68,6 @@ CHECKS: Final[tuple[Check, ...]] = (
     swap.swap,
     storage.backups,
     upgrade.upgrade,
-    reveal.reveal,
 )
 """All checks, ordered so that a cause is reported before its effects."""
 

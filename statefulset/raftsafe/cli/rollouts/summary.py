@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING, Final
 from raftsafe.client import canaries
 from raftsafe.model.api.answers import APPLIER_CAUSES, GAPS, Canary, Standing
 from raftsafe.model.canaries import Gap
-from raftsafe.sidecar.wire import reasons
 from raftsafe.terminal import output
 
 if TYPE_CHECKING:
@@ -114,8 +113,6 @@ def _uses(pod: Standing, version: int) -> bool:
 def _describe_uncounted(progress: Rollout) -> list[str]:
     """Describe the pods that the rollout does not wait for, although they may lack the newest version."""
     parts = []
-    if left_out := sum(1 for pod in progress.pods if pod.reason == reasons.LEFT_OUT):
-        parts.append(f"{output.counted(left_out, 'more has', 'more have')} no room for it")
     if kubernetes_nodes := sorted({progress.stranded_on(pod) for pod in progress.stranded}):
         where = f"NotReady Kubernetes node {output.few(kubernetes_nodes, MAX_NAMES_SHOWN)}"
         parts.append(f"{len(progress.stranded)} more on {where} may still run with an older version")

@@ -8,7 +8,6 @@ input_notes.py      finds what looks like a mistake in the values
 workload_notes.py   finds workloads that miss a write, and grants that reach none
 unread_fields.py    names fields that no pod reads; near_misses.py finds the name that was probably meant
 typos.py            puts that name before a remedy
-unrequested.py      finds workloads that get secrets which they never asked for
 takeover.py         describes the changes that end a login
 
 cli/advice prints the warnings, and controller/safesecrets records them as Events.

@@ -168,7 +168,7 @@ def _as_cut_off(pod: Standing, rollout: Rollout, consumer: answers_consumers.Con
     # An absent member may be serving it, or a node has said why it refuses it.
     is_explained = cause == NO_CONNECTION and (rollout.absent or pod.reason == reasons.AHEAD)
     details = (pod.detail, "" if is_explained else CAUSES.get(cause, cause))
-    return amended(pod, counts=not consumer.unnamed, detail="; ".join(filter(None, details)))
+    return amended(pod, counts=True, detail="; ".join(filter(None, details)))
 
 
 def _apply_to_hidden_pods(rollout: Rollout, census: Census, consumers: Consumers) -> Rollout:

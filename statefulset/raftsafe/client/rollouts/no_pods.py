@@ -18,7 +18,7 @@ def with_unstarted(rollout: Rollout, consumers: Consumers) -> Rollout:
     A pod that has the secret may stay Pending for reasons of its own, such as an init container or an image.
     """
     served = {full_name(pod) for pod in rollout.counted if pod.connected and not pod.reason}
-    present = [each for each in consumers.consumers if not (each.leaving or each.unnamed)]
+    present = [each for each in consumers.consumers if not each.leaving]
     if any(each.pod and (not each.pending or _name(each) in served) for each in present):
         return rollout
     # The pod of a Job may wait for its turn for any time, and reads the newest version when it starts.

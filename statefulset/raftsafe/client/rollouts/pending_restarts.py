@@ -15,7 +15,6 @@ from raftsafe.model.canaries import Gap
 from raftsafe.model.kube.workload import JOB_KINDS, RESTARTABLE_KINDS
 
 _UNLISTED: Final = "Kubernetes does not list it as a pod that uses the secret"
-_UNNAMED: Final = "it is in another namespace, and does not name the secret"
 _CANNOT_START: Final = "a new pod would wait for a secret that is missing; `safe doctor` names it"
 
 
@@ -78,8 +77,6 @@ def _asking(rollout: Rollout) -> list[Standing]:
 
 def _why_kept(consumer: Consumer) -> str:
     """Return why the rollout does not wait for a pod that asks to be replaced, or "" if it does."""
-    if consumer.unnamed:  # or another team could delay the owner's pipeline
-        return _UNNAMED
     if consumer.kind in JOB_KINDS:
         return "the pod of a Job completes with the value that it has"
     if consumer.kind not in RESTARTABLE_KINDS:

@@ -34,9 +34,7 @@ SKIPPED: Final = "skipped"
 """The STATUS of a pod that needs no sidecar, because it requests no secret."""
 REPLACE_SECRETS: Final = "replace-secrets"
 REFERENCED: Final = "(referenced)"
-"""In the annotation `secrets`, stands for the secrets that the pod refers to. It is not a valid name, so a webhook that
-does not know it denies the pod instead of giving it every secret.
-"""
+"""In the annotation `secrets`, stands for the secrets that the pod refers to, even if it refers to none."""
 MODES: Final = ("native", "init", "classic")
 DEFAULT_PATH: Final = "/run/secrets/raftsafe"
 DEFAULT_SIZE: Final = "16Mi"
@@ -60,6 +58,10 @@ _CONTAINER = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 class PodDenied(Exception):
     """Denies the pod. The message is one line that says what is wrong and how to correct it."""
+
+
+class PartMissing(PodDenied):
+    """Denies the pod because it lacks a container or a mount. Another webhook may add that to a workload's pods."""
 
 
 def check_growth(added_bytes: int, cause: str) -> None:
@@ -105,13 +107,13 @@ class Options:
     policies: tuple[Mapping[str, Any], ...] | None = None
     """The namespace's LimitRanges and ResourceQuotas, or None if they are unknown."""
     only_referenced: bool = False
-    """Whether the annotation `secrets` has REFERENCED. If `secrets` stays empty, the pod then gets none."""
+    """Whether the pod gets the secrets that it refers to, and none if `secrets` stays empty. needs.py decides that."""
     shared_secrets: tuple[str, ...] = ()
     """With `only_referenced`, the secrets that have files at `path` even if they replace a Secret."""
 
     @property
     def limits_secrets(self) -> bool:
-        """Whether the pod gets only `secrets`, instead of all that are granted."""
+        """Whether the pod gets only `secrets`, instead of all that its namespace grants it."""
         return self.only_referenced or bool(self.secrets)
 
     @property
@@ -144,7 +146,7 @@ class Options:
 
     @functools.cached_property
     def secrets(self) -> tuple[str, ...]:
-        """The names of the requested secrets. Empty means all that are granted, unless `only_referenced`."""
+        """The names of the requested secrets. Empty means those of its namespace, unless `only_referenced`."""
         return tuple(filter(None, self.environment.get("SAFE_SECRETS", "").split(",")))
 
     @functools.cached_property
@@ -334,7 +336,7 @@ def _sidecar_environment(values: Mapping[str, str], namespace: str) -> dict[str,
                 f"annotation {PREFIX}{name} has a NUL character, which an environment variable cannot contain"
             )
     if "SAFE_SECRETS" in environment:
-        listed = ",".join((environment["SAFE_SECRETS"], *_env_secrets(environment.get("SAFE_ENV", ""))))
+        listed = ",".join((environment["SAFE_SECRETS"], *env_secrets(environment.get("SAFE_ENV", ""))))
         environment["SAFE_SECRETS"] = ",".join(_full_names(listed, namespace))
     if "hold=" in environment.get("SAFE_VERIFY", ""):
         environment |= _hold_variables(environment["SAFE_VERIFY"])
@@ -357,7 +359,7 @@ def _full_names(listed: str, namespace: str) -> tuple[str, ...]:
     return tuple(qualified_name(item, namespace) for item in list_items(listed) if item != REFERENCED)
 
 
-def _env_secrets(text: str) -> list[str]:
+def env_secrets(text: str) -> list[str]:
     """Return the secrets that the `env` annotation uses, so that they need not be listed twice. Raises PodDenied."""
     try:
         return [name for rule in render_rules.parse_env(text).values() for name in rule.secrets]

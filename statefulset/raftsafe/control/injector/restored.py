@@ -41,7 +41,7 @@ def without_restored_files(pod: Pod) -> Pod:
     """
     inits = list(pod["spec"].get("initContainers") or ())
     sidecar = pods.sidecar(pod)
-    if sidecar is None or sidecar not in inits or not _is_from_webhook(sidecar):
+    if sidecar is None or sidecar not in inits or not is_from_webhook(sidecar):
         return pod
     is_filled = any(container["name"] in _RESTORE_HELPERS and pods.memory_mounts(container) for container in inits)
     if not is_filled or any(container["name"] == _CLEANUP for container in inits):
@@ -67,7 +67,7 @@ def in_this_namespace(pod: Pod, options: Options, injector: InjectorSettings) ->
         return pod
     wanted = {"SAFE_NODES": injector.nodes, **options.environment, **pod_files.plan_access(pod, options).settings}
     draft = {**pod, "spec": pods.deep_copy(pod["spec"])}
-    for container in filter(_is_from_webhook, pods.containers(draft)):
+    for container in filter(is_from_webhook, pods.containers(draft)):
         for variable in container.get("env") or ():
             if variable["name"] in wanted and (strip := _WITHOUT_NAMESPACES.get(variable["name"])):
                 value = pods.escape(wanted[variable["name"]])
@@ -76,7 +76,7 @@ def in_this_namespace(pod: Pod, options: Options, injector: InjectorSettings) ->
     return draft
 
 
-def _is_from_webhook(container: Container) -> bool:
+def is_from_webhook(container: Container) -> bool:
     mounts = {mount["name"]: mount["mountPath"] for mount in container.get("volumeMounts") or ()}
     has_our_mounts = mounts.get(pods.IDENTITY) == IDENTITY_PATH and mounts.get(VOLUME) == VOLUME_PATH
     return pods.is_injected(container) and has_our_mounts
@@ -96,6 +96,7 @@ def _rules_with_short_names(text: str) -> object:
 _WITHOUT_NAMESPACES: Final[Mapping[str, Callable[[str], object]]] = {
     "SAFE_NODES": lambda text: _STORE_ADDRESS.sub("safe-delivery", text),
     "SAFE_SECRETS": lambda text: set(map(_short_name, text.split(","))),
+    "SAFE_OPTIONAL_SECRETS": lambda text: set(map(_short_name, text.split(","))),
     "SAFE_RENDER": _rules_with_short_names,
 }
 """The settings into which the webhook writes namespaces, except for SAFE_REPLACE, which every review writes again."""

@@ -58,7 +58,7 @@ def find_secrets(text: str) -> SecretUses:
         _secret_call_name(node) or next(filter(None, map(_secret_lookup_name, _required_operands(node))), "")
         for node in evaluated
     )
-    referenced = (_secret_call_name(node) or _secret_lookup_name(node) for node in all_nodes)
+    referenced = (_secret_call_name(node) or _secret_lookup_name(node) or _tested_name(node) for node in all_nodes)
     return SecretUses(*(tuple(dict.fromkeys(filter(None, names))) for names in (required, referenced)))
 
 
@@ -131,6 +131,18 @@ def _secret_lookup_name(node: nodes.Node) -> str:
     """Return NAMESPACE/NAME if the node is `secrets["NAMESPACE/NAME"]`, and otherwise ""."""
     name = _string_literal(node.arg) if isinstance(node, nodes.Getitem) and _is_variable(node.node, "secrets") else ""
     return name if "/" in name else ""
+
+
+def _tested_name(node: nodes.Node) -> str:
+    """Return NAMESPACE/NAME if the node is `"NAMESPACE/NAME" in secrets` or `secrets.get("NAMESPACE/NAME")`."""
+    match node:
+        case (
+            nodes.Compare(expr=key, ops=[nodes.Operand(op="in" | "notin", expr=nodes.Name(name="secrets"))])
+            | nodes.Call(node=nodes.Getattr(node=nodes.Name(name="secrets"), attr="get"), args=[key, *_])
+        ):
+            name = _string_literal(key)
+            return name if "/" in name else ""
+    return ""
 
 
 def _is_variable(node: nodes.Node, name: str) -> bool:

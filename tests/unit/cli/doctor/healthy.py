@@ -70,7 +70,6 @@ def installed(**more: Any) -> Installed:
         "claims": [{"metadata": {"name": f"data-safe-{i}"}, "status": {"phase": "Bound"}} for i in range(3)],
         "handshakes": {"safe-control-a": None, "safe-control-b": None},
         "permissions": {"see the store": True, "put": True, "reveal": False},
-        "readers": (),
         "client_priorities": {"shop/web": 0},
         "safesecrets": [declared("True")],
         **more,

@@ -188,7 +188,7 @@ def test_unknown_facts_are_skipped_instead_of_ok() -> None:
     found = examine(facts(installed=why, sidecars=why, versions=why))
     skipped = {each.check for each in found if each.level == "skipped"}
     assert skipped == {
-        "readers",
+        "upgrade",
         "priority",
         "machines",
         "spread",
@@ -220,7 +220,7 @@ def test_unknown_facts_are_skipped_instead_of_ok() -> None:
         "install",
         "services",
         "sidecars",
-        "readers",
+        "upgrade",
     }
     assert not [each for each in found if "respond" in each.what], "the nodes may be healthy"
 

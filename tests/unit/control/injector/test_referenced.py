@@ -1,4 +1,4 @@
-"""Which secrets a pod with `raftsafe.io/secrets: (referenced)` requests, according to its sidecar and to the store."""
+"""Which secrets a pod that names some requests, according to its sidecar and to the store."""
 
 import json
 
@@ -11,7 +11,8 @@ from raftsafe.sidecar.settings.environment import load
 from ....e2e.charts.manifests import from_key, mount, secret_volume
 from .webhook import ask, container, denial, env, injected, pod
 
-ONLY = {"raftsafe.io/secrets": "(referenced)", "raftsafe.io/replace-secrets": "db, unused"}
+REPLACED = {"raftsafe.io/replace-secrets": "db, unused"}
+ONLY = REPLACED | {"raftsafe.io/secrets": "(referenced)"}
 PASSWORD = from_key("PASSWORD", "db", "password")
 VAULT = {"vault.hashicorp.com/agent-inject": "true", "vault.hashicorp.com/agent-inject-secret-a": "shop/db"}
 TEMPLATE = {"raftsafe.io/render": json.dumps([{"path": "a", "format": "template", "template": "{{ secret('db') }}"}])}
@@ -41,9 +42,10 @@ def settings(created):
         (VAULT | {"vault.hashicorp.com/agent-inject": "True"}, {}, False),
     ],
 )
-def test_each_kind_of_reference_requests_its_secret_and_no_other(annotations, fields, has_own_files):
+@pytest.mark.parametrize("base", [REPLACED, ONLY])
+def test_each_kind_of_reference_requests_its_secret_and_no_other(base, annotations, fields, has_own_files):
     volumes = [secret_volume("db", "db")] if "volumeMounts" in fields else []
-    asked = pod(ONLY | annotations, containers=[web(**fields)], volumes=volumes)
+    asked = pod(base | annotations, containers=[web(**fields)], volumes=volumes)
     created = injected(asked)
     assert settings(created).secrets == ("shop/db",)
     assert ("shop/db" not in settings(created).private_secrets) == has_own_files
@@ -98,3 +100,24 @@ def test_a_root_sidecar_in_a_pod_without_root_causes_a_warning_whose_advice_work
         asked["metadata"]["annotations"]["raftsafe.io/user"] = warning.split('raftsafe.io/user: "')[1].split('"')[0]
         assert container(injected(asked), "raftsafe-sidecar")["securityContext"]["runAsUser"] not in (0, user)
         assert "warnings" not in ask(asked)
+
+
+@pytest.mark.parametrize(
+    ("annotations", "expected"),
+    [
+        ({}, ["shop/db", "shop/admin"]),
+        ({"raftsafe.io/render": "all.json=json"}, ["shop/db", "shop/admin"]),
+        ({"raftsafe.io/render": "db.json=json:db"}, ["shop/db"]),
+        ({"raftsafe.io/env": "other/gift:key as KEY"}, ["other/gift"]),
+        (TEMPLATE, ["shop/db"]),
+    ],
+)
+def test_a_pod_gets_what_it_names_or_else_the_secrets_of_its_namespace(annotations, expected):
+    asked = pod(annotations, containers=[web()])
+    for document in (asked, injected(asked)):
+        names = ("shop/db", "shop/admin", "other/gift")
+        assert [name for name in names if pod_facts.template_requests(document, "shop", "", name)] == expected
+
+
+def test_a_listed_secret_whose_path_a_rendered_file_takes_denies_the_pod():
+    assert "shop/db has no file" in denial(pod({"raftsafe.io/secrets": "db", "raftsafe.io/render": "db=json:mail"}))

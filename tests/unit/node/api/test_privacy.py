@@ -112,16 +112,6 @@ async def test_one_request_costs_a_bounded_number_of_reviews(shared):
     assert len(shared.node.authorizer.asked) == 3 + privacy.MAX_REVIEWED_NAMESPACES
 
 
-async def test_explain_does_not_say_whether_another_team_has_such_pods(shared, monkeypatch):
-    hub = type(shared.node.services.explainer._hub)
-    monkeypatch.setattr(hub, "subscribers_wanting", lambda *_: [object()], raising=False)
-    monkeypatch.setattr("raftsafe.node.delivery.explain.why_left_out", lambda *_: None)
-    for query in ("secret=payments/db", "namespace=payments"):
-        path = f"/v1/explain/bank/teller?{query}"
-        assert (await shared.call("GET", path)).json["verdicts"][0]["pods"] == 1
-        assert (await seen(shared, path)).json["verdicts"][0]["pods"] == 0
-
-
 async def test_a_hidden_pod_shows_that_its_notification_failed_but_not_why(shared):
     assert [pod["detail"] for pod in (await seen(shared)).json["pods"]] == ["", "notify: failed", "notify: failed"]
 

@@ -136,7 +136,6 @@ async def test_sidecars_are_listed(api):
             "holds": False,
             "tries_at_startup": False,
             "named": [],
-            "left_out": 0,
             "started": None,
             "missing": None,
             "denied": {},

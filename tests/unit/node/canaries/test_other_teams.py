@@ -1,4 +1,4 @@
-"""Canaries of a secret that another team's pods get. A *bystander* is granted it, and does not name it."""
+"""Canaries of a secret that another team's pods get."""
 
 import math
 
@@ -12,30 +12,7 @@ from .pods import RIGHT, WRONG
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize(
-    ("settings", "fault"),
-    [
-        ({"notify": "http"}, {"is_cut_off": True}),
-        ({"notify": "http"}, {"report": {"told": 0}}),
-        ({"notify": "http", "probe": '{"periodSeconds": 3600}'}, {}),
-        ({"check": "down"}, {}),
-    ],
-    ids=str,
-)
-def test_bystanders_delay_nothing_and_are_named(settings, fault):
-    cluster = Cluster()
-    cluster.add(notify="http", check="key", watch=0)
-    other = cluster.add("guest/app", secrets=(), **settings)
-    for pod in other.pods:
-        vars(pod).update(fault)
-    cluster.put(RIGHT)
-    cluster.until(lambda: cluster.plan().released_ms, 30)
-    assert not other.restarts
-    assert (cluster.finish(), cluster.gaps()) == ("passed", {"app": Gap.UNNAMED})
-    assert cluster.seconds < 30
-
-
-def test_the_new_pods_of_a_bystander_never_wait():
+def test_the_new_pods_of_a_workload_that_does_not_name_the_secret_never_wait():
     cluster = Cluster()
     cluster.add(check="key")
     other = cluster.add("guest/app", secrets=())
@@ -43,14 +20,6 @@ def test_the_new_pods_of_a_bystander_never_wait():
     other.deploy()
     cluster.until(lambda: other.is_rolled_out, 60)
     assert not other.reached(RIGHT)
-
-
-@pytest.mark.parametrize(("value", "outcome", "reached"), [(RIGHT, "passed", 3), (WRONG, "undone", 1)])
-def test_bystanders_try_the_value_if_nobody_else_can(value, outcome, reached):
-    cluster = Cluster()
-    other = cluster.add("guest/app", secrets=(), notify="http", symptom="unready", symptom_seconds=20)
-    cluster.put(value)
-    assert (cluster.finish(), len(other.reached(value))) == (outcome, reached)
 
 
 def test_the_owners_held_pod_goes_before_that_of_another_team():

@@ -63,6 +63,18 @@ async def test_first_set_is_flushed_with_the_welcome(site, monkeypatch):
     assert next(filter(None, handed_over)) == 3, "WELCOME, SECRET, SYNC"  # a PING may follow
 
 
+async def test_a_new_pod_is_refused_if_it_cannot_hold_all_its_secrets(site, monkeypatch):
+    monkeypatch.setattr("raftsafe.node.delivery.hub.MAX_SECRETS", 2)
+    for name in "abc":
+        site.put(f"shop/{name}", b"1", grants=("shop/web",))
+    new = await site.join()
+    await new.until(lambda: new.ended)
+    assert new.refused.code == "too_large" and "raftsafe.io/secrets" in new.refused.hint
+    for hello in ({"want": ("shop/a",)}, {"have": {"shop/a": 1}, "index": 1}):
+        served = await site.join(**hello)
+        await served.until(lambda served=served: served.full)
+
+
 async def test_sidecar_without_a_common_protocol_version_is_refused(site):
     client = await site.join(versions=(77,))
     await client.until(lambda: client.ended)

@@ -134,7 +134,7 @@ def test_several_changes_before_its_turn_are_one_sync_of_the_last_state(world):
 
 def test_frame_is_encoded_once_for_all_subscribers(world):
     world.source.put("shop/db", b"x" * 10_000, grants=("*/*",))
-    numbers = [world.join(f"ns{i}/web") for i in range(20)]
+    numbers = [world.join(f"ns{i}/web", want=["shop/db"]) for i in range(20)]
     world.run()
     assert world.opener.opened == ["shop/db"]
     assert len({id(world.frames[number][0]) for number in numbers}) == 1
@@ -175,7 +175,7 @@ def test_undecryptable_value_does_not_delay_others(world):
     for name in ("a", "b", "c"):
         world.source.put(f"shop/{name}", b"secret", grants=("*/*",))
     world.opener.broken.add("shop/b")
-    first, second = world.join("x/y"), world.join("x/z", want=["shop/b"])
+    first, second = world.join("shop/y"), world.join("x/z", want=["shop/b"])
     messages = world.take(first)
     assert world.said(messages) == [("shop/a", 1), ("Denied", "shop/b", "sealed"), ("shop/c", 1), "FULL"]
     assert "secret" not in messages[1].message
@@ -233,7 +233,7 @@ def test_first_set_includes_changes_from_before_the_subscription(world):
 def test_a_change_for_many_takes_many_slices_and_none_is_long(world):
     world.source.put("shop/db", b"1", grants=("*/*",))
     for i in range(2000):
-        world.join(f"ns{i}/sa")
+        world.join(f"ns{i}/sa", want=["shop/db"])
     world.run()
     world.source.put("shop/db", b"2")
     world.hub.collect_changes()
@@ -331,7 +331,7 @@ def test_sync_index_is_never_below_the_applied_index(world):
 def test_long_grant_list_decides_like_a_short_one(world):
     crowd = tuple(f"ns{i}/sa" for i in range(4000))
     world.source.put("shop/a", b"1", grants=crowd)
-    inside, outside = world.join("ns3999/sa"), world.join("ns4000/sa", want=["shop/a"])
+    inside, outside = world.join("ns3999/sa", want=["shop/a"]), world.join("ns4000/sa", want=["shop/a"])
     assert world.said(world.take(inside)) == [("shop/a", 1), "FULL"]
     assert world.said(world.take(outside)) == [("Denied", "shop/a", "not_granted"), "FULL"]
     world.source.put("shop/a", grants=crowd[:-1])

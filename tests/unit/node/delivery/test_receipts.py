@@ -5,7 +5,6 @@ import pytest
 
 from raftsafe.node.delivery import receipts
 from raftsafe.node.delivery.receipts import DEPARTED_RETENTION_MS, Departed, Receipt
-from raftsafe.node.delivery.volume_budget import VolumeBudget
 from raftsafe.sidecar.wire.messages import Report
 
 
@@ -53,9 +52,8 @@ def test_number_of_departed_receipts_is_limited(monkeypatch: pytest.MonkeyPatch)
     assert [receipt.pod for receipt in departed.all()] == ["p7", "p8", "p9"]
 
 
-def with_volume(pod: str, placed: dict[str, int], named: str = "shop/db") -> Receipt:
-    volume = VolumeBudget("shop", frozenset({named}), 0, 0)
-    return replace(of(pod), placed=placed, report=Report(told=7), volume=volume)
+def with_files(pod: str, placed: dict[str, int], named: str = "shop/db") -> Receipt:
+    return replace(of(pod), placed=placed, report=Report(told=7), named=frozenset({named}))
 
 
 def test_departed_pods_of_one_workload_take_little_memory():
@@ -63,7 +61,7 @@ def test_departed_pods_of_one_workload_take_little_memory():
     tracemalloc.start()
     try:
         for number in range(count):
-            departed.put(with_volume(f"web-{number}", {f"shop/s{each}": 1 for each in range(20)}), 1)
+            departed.put(with_files(f"web-{number}", {f"shop/s{each}": 1 for each in range(20)}), 1)
         size, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
@@ -72,7 +70,7 @@ def test_departed_pods_of_one_workload_take_little_memory():
 
 def test_departed_pods_of_one_workload_keep_their_differences():
     departed = Departed()
-    pods = [with_volume("a", {"shop/db": 1}), with_volume("b", {"shop/db": 2}), with_volume("c", {}, "shop/tls")]
+    pods = [with_files("a", {"shop/db": 1}), with_files("b", {"shop/db": 2}), with_files("c", {}, "shop/tls")]
     for pod in pods:
         departed.put(pod, 1)
     assert [receipt.view() for receipt in departed.all()] == [pod.departed(1).view() for pod in pods]

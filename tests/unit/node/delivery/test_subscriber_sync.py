@@ -16,7 +16,7 @@ def test_a_slow_reader_is_not_buffered_for_and_catches_up_from_the_store(make_wo
     world = make_world(queue_limit=3000)
     for i in range(10):
         world.source.put(f"shop/s{i}", b"x" * 1000, grants=("*/*",))
-    slow, quick = world.join(), world.join("q/q")
+    slow, quick = world.join(), world.join("shop/q")
     world.slow.add(slow)
     assert len(world.said(world.take(quick))) == 11
     assert world.said(world.take(slow)) == [("shop/s0", 1), ("shop/s1", 1)]

@@ -26,7 +26,6 @@ ALL = [
     m.Stale(True),
     m.Goaway("stopping", 5000, ("10.0.0.7", "fd00::7")),
     m.Denied("a/b", "not_granted", "no grant"),
-    m.LeftOut(2, ("a/b",), "no room"),
 ]
 
 
@@ -169,8 +168,6 @@ def test_pinned_secrets_and_started_versions_are_optional():
         refused(HELLO, pinned=pinned)
     for wrong in ({"started": {"a": 1}}, {"started": {"a/b": -1}}, {"missing": ["a"]}):
         refused(report, **wrong)
-    for omitted in (1, [], [0, 0], [-1], ["a/b"]):
-        refused(m.Receipt(1, {"a/b": 1}, "", 1), omitted=omitted)
 
 
 @pytest.mark.parametrize("count", [MAX_STARTED, MAX_STARTED + 1])
@@ -179,7 +176,7 @@ def test_the_largest_receipt_is_one_frame(count):
     text, few = "x" * m.MAX_TEXT, tuple(longest[: m.MAX_UNRENDERED])
     started = dict.fromkeys(longest[:count], MAX_NUMBER)
     report = m.Report(text, text, unrendered=few, told=1, unwell=text, started=started, missing=tuple(longest))
-    report = dataclasses.replace(report, notify_check=text, omitted=dict.fromkeys(longest, MAX_NUMBER))
+    report = dataclasses.replace(report, notify_check=text)
     [(_, body)] = FrameReader().feed(m.pack(m.Receipt(1, dict.fromkeys(longest, MAX_NUMBER), "", 1, report)))
     assert m.Receipt.from_body(body).report.started == (started if count == MAX_STARTED else None)
 

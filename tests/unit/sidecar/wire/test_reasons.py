@@ -16,7 +16,7 @@ def test_reason_codes_are_stable():
         "unavailable", "volume_full", "too_large", "conflict", "unauthenticated", "forbidden", "too_many_requests",
         "token_malformed", "token_expired", "token_not_yet_valid", "token_audience", "token_issuer",
         "token_signature", "token_key_unknown", "token_subject", "token_unbound", "token_revoked", "version", "no_space", "write_failed", "render_failed",
-        "not_placed", "behind", "left_out", "waiting_for_applier", "not_current", "canary_wait",
+        "not_placed", "behind", "waiting_for_applier", "not_current", "canary_wait",
         "method_not_allowed", "key_reused", "internal", "token_rejected", "ahead", "stale", "disconnected",
         "NotInjected", "RestartsOff", "RestartDue", "NotRestarted", "NotifyFailed", "NotWell",
     }  # fmt: skip
@@ -40,12 +40,11 @@ def test_an_event_has_its_note():
 
 
 def test_every_removal_reason_has_its_texts():
-    assert reasons.REMEDIES.keys() == reasons.GONE | {reasons.LEFT_OUT, reasons.APPLIER}
+    assert reasons.REMEDIES.keys() == reasons.GONE | {reasons.APPLIER}
     assert reasons.DENIED.keys() == reasons.GONE | {
         reasons.NOT_CURRENT,
         reasons.SEALED,
         reasons.TOO_LARGE,
-        reasons.LEFT_OUT,
         reasons.APPLIER,
     }
     for reason in reasons.DENIED.values():

@@ -316,12 +316,11 @@ def _check_versions(facts: Facts, present: Sequence[Sidecar]) -> Iterator[Findin
 
 
 def _check_degraded_delivery(present: Sequence[Sidecar]) -> Iterator[Finding]:
-    """Warn about connected pods that have no room for some secrets, or whose store node is stale."""
+    """Report connected pods that have no room for some secrets, or whose store node is stale."""
     connected = [sidecar for sidecar in present if sidecar.connected]
-    if crowded := sorted(f"{full_name(sidecar)} ({sidecar.left_out})" for sidecar in connected if sidecar.left_out):
-        what = f"{len(crowded)} without room for some secrets from other namespaces: {few(crowded)}"
-        remedy = "`safe explain NAMESPACE/SERVICEACCOUNT` lists them; narrow their grants, or set `raftsafe.io/secrets`"
-        yield Finding("sidecars", "warn", what, remedy)
+    if crowded := sorted(full_name(each) for each in connected if reasons.TOO_LARGE in each.denied.values()):
+        what = f"{len(crowded)} granted more secrets than a pod can hold, so new pods cannot start: {few(crowded)}"
+        yield Finding("sidecars", "FAIL", what, "list the secrets that they need in `raftsafe.io/secrets`")
     if stale := sorted(full_name(sidecar) for sidecar in connected if sidecar.stale or sidecar.staleness_ms):
         remedy = f"their node has no quorum or is lagging; {DETAILS_HINT}"
         yield Finding("sidecars", "warn", f"{len(stale)} stale: {few(stale)}", remedy)

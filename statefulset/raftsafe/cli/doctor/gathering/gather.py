@@ -21,6 +21,7 @@ from raftsafe.cli.doctor.facts import Facts, Installed, Node, Unknown
 from raftsafe.cli.doctor.gathering import cluster as gather_cluster
 from raftsafe.cli.doctor.gathering import pods as gather_pods
 from raftsafe.cli.doctor.gathering import secrets as gather_secrets
+from raftsafe.cli.doctor.gathering import upgrade as gather_upgrade
 from raftsafe.cli.doctor.gathering.machines import with_kubernetes_nodes
 from raftsafe.cli.doctor.gathering.pods import list_objects, list_statuses
 from raftsafe.cli.doctor.gathering.webhook import Handshakes
@@ -369,6 +370,7 @@ def _read_installation(
         control_troubles=dict(handshakes.troubles),
         unreachable_webhooks=unreachable,
         cut_off=cut_off,
+        next_pods=gather_upgrade.next_pods(api, store.result()["nodes"], budget),
         left_out=budget.left_out,
     )
 

@@ -21,16 +21,15 @@ from raftsafe.cli.doctor.moves import (
     absent,
     hook_accounts,
     leftovers,
-    recreated,
     renderings,
     room,
+    safesecret_hooks,
     startup,
     supply,
     template_readers,
     verdicts,
     volume,
 )
-from raftsafe.cli.doctor.moves.objects import dig
 from raftsafe.cli.doctor.moves.prediction import Workload
 from raftsafe.cli.doctor.moves.scene import Scene
 from raftsafe.control.injector.workloads import KINDS
@@ -58,7 +57,7 @@ def examine(scene: Scene, workloads: Sequence[Workload]) -> list[Finding]:
         *supply.secrets(scene, starting),
         *supply.accounts(scene),
         *hook_accounts.recreated(scene, workloads),
-        *recreated.safe_secrets(scene),
+        *safesecret_hooks.mistakes(scene),
         *leftovers.still_needed(scene, workloads),
         *template_readers.still_reading(scene, workloads),
         *leftovers.writers(scene, workloads),
@@ -68,14 +67,12 @@ def examine(scene: Scene, workloads: Sequence[Workload]) -> list[Finding]:
         *_gaps(scene, workloads),
     ]
     if scene.manifests:  # otherwise the checks of the installation cover these
-        findings += [*startup.webhook(scene), *supply.readers(scene, workloads), *absent.secrets(scene, workloads)]
+        findings += [*startup.webhook(scene), *absent.secrets(scene, workloads)]
         findings += [
             *verdicts.judge(scene, workloads),
             *room.quotas(scene, workloads),
             *volume.too_small(scene, workloads),
         ]
-    else:
-        findings += _idle_readers(scene, workloads)
     not_ok = {each.check for each in findings if each.level != "ok"}
     findings = [each for each in dict.fromkeys(findings) if each.level != "ok" or each.check not in not_ok]
     return findings if scene.manifests else list(_for_live_workloads(scene, findings))
@@ -88,12 +85,6 @@ def merge(of_installation: Sequence[Finding], of_workloads: Sequence[Finding]) -
     return [*standing, *(each for each in of_workloads if each not in standing)]
 
 
-def _idle_readers(scene: Scene, workloads: Sequence[Workload]) -> list[Finding]:
-    """Return the readers that may have no pod, through which the check of the installation would find them."""
-    idle = [each for each in workloads if not dig(each.source.body, "status", "replicas")]
-    return [each for each in supply.readers(scene, idle) if each.level != "ok"]
-
-
 def skipped(why: str) -> list[Finding]:
     """Return the findings for workloads that cannot be listed."""
     return [Finding(check, "skipped", why) for check in _KINDS_READ]
@@ -102,7 +93,7 @@ def skipped(why: str) -> list[Finding]:
 def _gaps(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Say what could not be checked."""
     subjects = frozenset() if scene.manifests else KINDS  # no check has passed for a workload that was not read
-    for check, kinds in {**_KINDS_READ, "readers": set()}.items():
+    for check, kinds in _KINDS_READ.items():
         if reasons := sorted({why for (kind, _), why in scene.unread.items() if kind in kinds or kind in subjects}):
             yield Finding(check, "skipped", f"incomplete: {few(reasons)}")
     for listed in scene.stored.values():
@@ -110,7 +101,7 @@ def _gaps(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             yield Finding("references", "skipped", f"incomplete: {listed.why}")
     undecided = (each for each in workloads if each.denial or (each.unserved and scene.manifests) or each.unchecked)
     if titles := [each.source.title for each in undecided]:
-        for check in ("secrets", "egress", "entrypoints", *(["readers"] if scene.manifests else [])):
+        for check in ("secrets", "egress", "entrypoints"):
             yield Finding(check, "skipped", f"incomplete for {few(titles)}; see the check admission")
 
 

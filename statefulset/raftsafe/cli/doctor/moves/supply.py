@@ -12,7 +12,6 @@ from raftsafe.cli.doctor.moves.prediction import REPLACE, Workload
 from raftsafe.cli.doctor.moves.scene import Scene
 from raftsafe.client import merge
 from raftsafe.client.accounts import with_namespace
-from raftsafe.client.advice import unrequested
 from raftsafe.client.advice.typos import secret_first, typo_first
 from raftsafe.control.injector.annotations import qualified_name
 from raftsafe.control.injector.prefixes import Prefixes
@@ -59,7 +58,8 @@ def needs(workload: Workload) -> dict[str, _Need]:
     rules = [*variable_rules, *options.rules]
     # The webhook adds even the optional replaced secrets to `options.secrets`.
     private = set(workload.plan.private if workload.plan else ())
-    listed = (name for name in options.secrets if name not in private)
+    optional = private.union(options.environment.get("SAFE_OPTIONAL_SECRETS", "").split(","))
+    listed = (name for name in options.secrets if name not in optional)
     for name in (*listed, *options.shared_secrets, *(name for rule in rules for name in rule.secrets)):
         found.setdefault(qualified_name(name, namespace), _Need()).is_required = True
     for variable in (variable for rule in variable_rules for variable in rule.variables):
@@ -351,20 +351,3 @@ def _field_options(keys: set[str]) -> list[str]:
 
 def _command(*words: str) -> str:
     return f"`{shell.quoted(*words)}`"
-
-
-def readers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
-    """Warn about each moved workload that would get a secret that it does not ask for."""
-    for workload in workloads:
-        if workload.plan and workload.options and not workload.options.limits_secrets:
-            granted = {name: offer.grants for name, offer in _offers(scene, workload).items()}
-            matching = {
-                each for listed in granted.values() for each in listed if grants.cover([each], workload.account)
-            }
-            named = workload.replaced.union(needs(workload))
-            reader = unrequested.Reader(workload.at("metadata", "annotations"), frozenset(matching), named)
-            for line in unrequested.describe([reader], granted):
-                unasked = sorted(name for name in granted.keys() - named if not matching.isdisjoint(granted[name]))
-                yield about(workload.source, "readers", "warn", line, unrequested.REMEDY, cause=f"reads {unasked}")
-    if not any(isinstance(listed, Unknown) for listed in scene.stored.values()):
-        yield Finding("readers", "ok", "of their namespace's secrets, moved pods get only those that they ask for")

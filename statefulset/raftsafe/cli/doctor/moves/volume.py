@@ -45,11 +45,12 @@ def too_small(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
 def _delivered(scene: Scene, workload: Workload) -> list[Secret]:
     options = workload.options
     named = supply.needs(workload)
+    own = f"{workload.source.namespace}/"
     excluded = workload.plan.excluded(named) if workload.plan else ()
     return [
         secret
         for secret in scene.all_secrets()
-        if (secret.name in named or not (options and options.limits_secrets))
+        if (secret.name in named or (secret.name.startswith(own) and not (options and options.limits_secrets)))
         and secret.name not in excluded
         and grants.cover(secret.grants, workload.account)
     ]

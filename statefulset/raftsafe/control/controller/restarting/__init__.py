@@ -6,6 +6,6 @@ orders.py    carries out the restarts in the plans of canaries
 recovery.py  replaces the pods that started with an undone version
 cut_off.py   restarts workloads whose pods are not connected
 steps.py     has the steps that all restarts share; api.py reads and changes the workloads
-pauses.py    limits how often a workload restarts, and foreign.py how often another namespace can cause that
+pauses.py    limits how often a workload restarts
 reverts.py   notices that something removes the restart annotation again
 """

@@ -10,10 +10,8 @@ import logging
 from collections.abc import Callable, Container, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from raftsafe.client import merge
 from raftsafe.control.controller.isolation import Pass
 from raftsafe.control.controller.restarting.api import Namespace, may_restart
-from raftsafe.control.controller.restarting.foreign import BACKS_OFF
 from raftsafe.control.controller.restarting.plan import Metadata, Workload
 from raftsafe.control.controller.restarting.steps import RestartSteps
 from raftsafe.control.controller.store import Store
@@ -105,31 +103,15 @@ class Orders:
             return
         if not _asks_for_restarts(namespace, workload, document):
             return
-        path = namespace.path(workload)
-        is_foreign = self._is_foreign(namespace, order)
-        if is_foreign and not self._steps.pauses.is_over(path, self._clock()):
-            why = BACKS_OFF.format(secret=order.secret)
-            self._steps.obstacles.report(namespace.name, workload, namespace.pods_of(workload), why)
-            return
         if order.replaced_uid:
             if not namespace.delete_if_spare(workload, order.replaced_uid):
                 return
         elif not namespace.set_restarted_at(workload, document, self._now()):
             del self._attempted_at[order]
             return
-        if is_foreign:
-            self._steps.pauses.begin(path, self._clock())
         cause = f"to try version {order.version} of {order.secret}"
         action = "replaces one pod" if order.replaced_uid else "is restarted"
         log.info("%s %s/%s %s, %s", workload[0], namespace.name, workload[1], action, cause)
-
-    def _is_foreign(self, namespace: Namespace, order: Order) -> bool:
-        """Return whether the secret is from another namespace, and no pod of the workload names it."""
-        if order.secret.startswith(f"{namespace.name}/"):
-            return False
-        pods = {pod["name"] for pod in namespace.pods_of(order.workload)}
-        in_namespace = (receipt for receipt in self._store.sidecars().receipts if receipt.namespace == namespace.name)
-        return all(merge.is_foreign(receipt, order.secret) for receipt in in_namespace if receipt.pod in pods)
 
 
 def _asks_for_restarts(namespace: Namespace, workload: Workload, document: Mapping[str, Any]) -> bool:

@@ -19,13 +19,11 @@ import collections
 import enum
 import logging
 import time
-from collections.abc import Callable, Iterable, Mapping, Set
+from collections.abc import Callable, Mapping, Set
 from typing import Any, Final
 
-from raftsafe.client import merge
 from raftsafe.control.controller.restarting import plan
 from raftsafe.control.controller.restarting.api import Namespace
-from raftsafe.control.controller.restarting.foreign import ForeignUndos
 from raftsafe.control.controller.restarting.plan import Metadata, Workload
 from raftsafe.control.controller.restarting.steps import Receipts, RestartSteps
 from raftsafe.control.controller.restarting.versions import Versions
@@ -76,15 +74,6 @@ class Recovery:
         self._versions = versions
         self._now = now
         self._clock = clock
-        self._foreign = ForeignUndos()
-
-    def is_allowed(self, path: str, receipts: Receipts, pods: Iterable[Metadata]) -> bool:
-        """Return whether to replace rejected pods now. Each replacement could try a foreign secret's next canary."""
-        asking = [receipts[pod["name"]] for pod in pods]
-        undone = [(receipt, version) for receipt in asking for version in self._versions.rejected_in(receipt)]
-        if not all(merge.is_foreign(receipt, secret) for receipt, (secret, _) in undone):
-            return True
-        return self._foreign.admit(path, {version for _, version in undone}, self._clock())
 
     def replace(
         self, namespace: Namespace, receipts: Receipts, workload: Workload, outdated: list[Metadata], rejected: Set[str]

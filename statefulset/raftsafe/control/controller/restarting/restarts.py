@@ -11,7 +11,6 @@ restarts a workload once, however many pods it has, and not at all if somebody e
 - An undone canary. Pods that started with its version are replaced at once (recovery.py).
 - An ended login, as after `safe rotate --now`. The restart waits for no pause, rolling update or canary.
 
-A foreign secret skips no pause (foreign.py).
 
 Pods without a connection report nothing, and are left to cut_off.py.
 
@@ -141,15 +140,14 @@ class Restarts:
         locked_out = [pod for pod in others if self._versions.ended_in(receipts[pod["name"]])]
         if workload[0] == "Job" and not (has_rejected or locked_out):
             return  # it completes with the values that it has
-        may_recover = has_rejected and self._recovery.is_allowed(namespace.path(workload), receipts, outdated.pods)
         if self._steps.is_prevented(namespace, workload, outdated.pods, outdated.cannot_start):
             # An unready pod serves nothing, and it would take the place of the next canary's first pod.
-            if may_recover and workload[0] in WORKLOADS:
+            if has_rejected and workload[0] in WORKLOADS:
                 self._steps.delete_unready(namespace, receipts, workload, plan.without(outdated.pods, others))
             return
         if locked_out and not any(map(self._versions.is_deleted, outdated.versions or ())):
             self._restart_locked_out(namespace, receipts, workload, locked_out)
-        if may_recover:
+        if has_rejected:
             self._recovery.replace(namespace, receipts, workload, outdated.pods, rejected)
         # If the pods have different versions, the change is still being delivered.
         elif not outdated.mixed and not locked_out:

@@ -10,7 +10,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftsafe.client import merge
 from raftsafe.client.errors import ClientError
 from raftsafe.control.controller.restarting.pauses import MAX_PAUSE_SECONDS
 from raftsafe.control.controller.store import Store
@@ -93,14 +92,14 @@ class Versions:
     def paced_in(self, receipt: Sidecar) -> set[tuple[str, int]]:
         """Return the paced versions that a pod has in its files, and that its application has not started with."""
         account = f"{receipt.namespace}/{receipt.serviceaccount}"
-        changed = ((name, receipt.placed.get(name, 0)) for name, _ in _started_by_choice(receipt))
+        changed = ((name, receipt.placed.get(name, 0)) for name, _ in _started(receipt))
         return {(name, version) for name, version in changed if self.is_paced(name, version, account)}
 
     def rotated_in(self, receipt: Sidecar) -> set[tuple[str, int]]:
         """Return the secrets that were rotated in one step since a pod's application started, with the versions in the
         pod's files. The old value may have leaked, and other pods reject it, so a restart may skip the pause.
         """
-        started = _started_by_choice(receipt)
+        started = _started(receipt)
         return {(name, receipt.placed.get(name, 0)) for name, version in started if version < self._rotated_at(name)}
 
     def rolled_back_in(self, receipts: Iterable[Sidecar]) -> set[tuple[str, int]]:
@@ -108,7 +107,7 @@ class Versions:
         return {
             (name, entry.version)
             for receipt in receipts
-            for name, started in _started_by_choice(receipt)
+            for name, started in _started(receipt)
             for entry in self._history(name)
             if entry.restores and started < entry.version <= receipt.placed.get(name, 0)
         }
@@ -118,7 +117,7 @@ class Versions:
         return {
             (name, secret.version)
             for receipt in receipts
-            for name, started in _started_by_choice(receipt)
+            for name, started in _started(receipt)
             if (secret := self._secret(name)) is not None and secret.no_canary
             if started < secret.version <= receipt.placed.get(name, 0)
         }
@@ -133,7 +132,7 @@ class Versions:
         account = f"{receipt.namespace}/{receipt.serviceaccount}"
         return {
             (name, receipt.placed[name])
-            for name, version in _started_by_choice(receipt)
+            for name, version in _started(receipt)
             if name in receipt.placed and version in self._ended_versions(name, account)
         }
 
@@ -195,12 +194,9 @@ class Versions:
         return self._histories[name]
 
 
-def _started_by_choice(receipt: Sidecar) -> list[tuple[str, int]]:
-    """Return the changed secrets that may skip the pause between restarts, with the versions in use.
-
-    A foreign secret may not, or any team could restart the workload at will.
-    """
-    return [(name, version) for name, version in (receipt.started or {}).items() if not merge.is_foreign(receipt, name)]
+def _started(receipt: Sidecar) -> list[tuple[str, int]]:
+    """Return the secrets that have changed since the application started, with the versions in use."""
+    return list((receipt.started or {}).items())
 
 
 def _before_trial(secret: Secret) -> int | None:

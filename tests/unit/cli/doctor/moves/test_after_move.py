@@ -5,11 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
-from raftsafe.client.advice.unrequested import Reader
 
 from raftsafe.cli.commands.doctor import doctor
 from raftsafe.cli.doctor import scope
-from raftsafe.cli.doctor.facts import Unknown
+from raftsafe.cli.doctor.facts import NextPods, Unknown
 from raftsafe.cli.doctor.findings import examine
 from raftsafe.cli.doctor.moves.scene import LiveSecret
 from raftsafe.kube.secret_writers import Writer
@@ -48,11 +47,11 @@ def test_namespace_leaves_out_the_troubles_of_others(namespace, levels):
 
 
 @pytest.mark.parametrize(("arguments", "named"), [([], ["shop-2/web", "shop/web"]), (["-n", "shop"], ["shop/web"])])
-def test_namespace_limits_the_readers(monkeypatch, arguments, named):
-    readers = [Reader(f"Pod {each}/web", frozenset({f"{each}/*", "*/*"}), frozenset()) for each in ("shop", "shop-2")]
-    found = facts(installed=installed(readers=readers), secrets=[secret(grants=["*/*"])])
+def test_namespace_limits_the_notice_of_an_upgrade(monkeypatch, arguments, named):
+    pods = [NextPods(f"Pod {each}/web", each, "web", named=frozenset()) for each in ("shop-2", "shop")]
+    found = facts(installed=installed(next_pods=pods), secrets=[secret(grants=["*/*"])])
     monkeypatch.setattr("raftsafe.cli.commands.doctor.find_target", lambda *_: SimpleNamespace(describe=lambda: "test"))
     monkeypatch.setattr("raftsafe.cli.commands.doctor.gather_from", lambda *_: found)
     monkeypatch.setattr("raftsafe.cli.doctor.moves.gathering.gather.for_cluster", lambda *_: Unknown("not listed"))
     printed = CliRunner().invoke(doctor, ["--json", *arguments], catch_exceptions=False).stdout
-    assert [each["what"].split()[1] for each in json.loads(printed)["checks"] if each["check"] == "readers"] == named
+    assert [each["what"].split()[4] for each in json.loads(printed)["checks"] if each["check"] == "upgrade"] == named

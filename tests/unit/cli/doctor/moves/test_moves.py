@@ -7,9 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftsafe.cli.doctor.facts import Unknown
-from raftsafe.cli.doctor.finding import Finding
 from raftsafe.cli.doctor.findings import report
-from raftsafe.cli.doctor.moves import checks
 from raftsafe.cli.doctor.moves.scene import LiveSecret
 from raftsafe.kube.secret_writers import Writer
 
@@ -254,17 +252,6 @@ print(examine({text!r}, secrets=[]))
     said = subprocess.check_output([sys.executable, "-c", script], cwd=Path(__file__).parents[5], text=True)
     assert "only with Jinja2" in said
     assert "not in the store" in said
-
-
-def test_live_reader_without_pods_is_named():
-    moved = 'metadata: {annotations: {raftsafe.io/inject: "true", raftsafe.io/replace-secrets: db}}, '
-    nightly = NIGHTLY.replace("{template: {", "{template: {" + moved).replace("name: job", "name: job, command: [a]")
-    secrets = [secret(), secret("shop/other")]
-    assert "CronJob shop/nightly can read shop/other" in problems(live=nightly, secrets=secrets)
-    assert "Deployment shop/web can read shop/other" in problems(live=WEB, secrets=secrets)
-    assert problems(live=annotated(WEB, "secrets: (referenced)"), secrets=secrets) == ""
-    merged = checks.merge([Finding("readers", "ok", "no pod is one")], examine(live=nightly, secrets=secrets))
-    assert [each.level for each in merged if each.check == "readers"] == ["warn"]
 
 
 @pytest.mark.parametrize(

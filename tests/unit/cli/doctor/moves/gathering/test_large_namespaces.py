@@ -24,7 +24,7 @@ from ...healthy import facts, installed
 pytestmark = pytest.mark.slow
 
 LARGEST = 3 << 19
-CHECKS = {"admission", "secrets", "references", "writers", "egress", "entrypoints", "readers"}
+CHECKS = {"admission", "secrets", "references", "writers", "egress", "entrypoints"}
 
 
 @pytest.fixture

@@ -1,0 +1,76 @@
+"""Before an upgrade, works out what the webhook of this version will do with the next pods of each workload."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from raftsafe.cli.doctor.facts import NextPods, Node, Unknown
+from raftsafe.control.injector import admission, merge, needs, vault
+from raftsafe.control.injector.annotations import INJECT, PREFIX, PodDenied
+from raftsafe.control.injector.patch import INJECTED
+from raftsafe.kube.budget import Budget
+from raftsafe.kube.errors import ForbiddenError, UnavailableError
+from raftsafe.model.kube import kube_paths
+from raftsafe.model.kube.documents import Document
+from raftsafe.model.kube.pod import decode
+from raftsafe.model.levels import Level
+from raftsafe.sidecar.wire import names
+
+if TYPE_CHECKING:
+    from raftsafe.kube.api import Api
+
+_KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet", "CronJob")
+
+
+def next_pods(api: Api, nodes: Sequence[Node] | Unknown, budget: Budget) -> list[NextPods] | Unknown:
+    """Return the workloads for which something changes, or none if no node is known to be of an older release."""
+    statuses = () if isinstance(nodes, Unknown) else (node.status for node in nodes if node.status)
+    if all(status.newest_level >= Level.PLANS for status in statuses):
+        return []
+    try:
+        found = filter(None, (_predict(*each) for each in _templates(api)))
+        return [each for each in found if budget.admits("upgrade", each.namespace, each)]
+    except ForbiddenError:
+        return Unknown("you may not list the workloads and pods of all namespaces", refused=True)
+    except UnavailableError as error:
+        return Unknown(str(error), unavailable=True)
+
+
+def _templates(api: Api) -> Iterator[tuple[str, str, Document]]:
+    """Yield the title, namespace and pod template of each workload. A pod stands for the template of any other kind."""
+    seen = set()
+    for kind in _KINDS:
+        for workload in api.items(kube_paths.workloads(kind).everywhere(), limit="100"):
+            metadata = workload["metadata"]
+            title = f"{kind} {metadata['namespace']}/{metadata['name']}"
+            seen.add(title)
+            owner = workload["spec"].get("jobTemplate") or workload
+            yield title, metadata["namespace"], owner["spec"]["template"]
+    for listed in api.items(kube_paths.PODS.everywhere(), labelSelector=INJECTED, limit="100"):
+        pod = decode(listed)
+        title = f"{pod.metadata.workload.kind} {pod.metadata.namespace}/{pod.metadata.workload.name}"
+        if title not in seen and not pod.status.has_ended:
+            seen.add(title)
+            yield title, pod.metadata.namespace, listed
+
+
+def _predict(title: str, namespace: str, template: Document) -> NextPods | None:
+    """Return None if the pods are admitted, and get the same secrets as before."""
+    pod = decode(template)
+    annotations = pod.metadata.annotations
+    pods = NextPods(title, namespace, pod.spec.account, admission.denial(template, namespace))
+    if pods.denial:
+        return pods
+    if (pod.metadata.labels | annotations).get(INJECT) != "true" or annotations.get(f"{PREFIX}secrets", "").strip():
+        return None
+    try:
+        translated = vault.translate(annotations, namespace)
+        written, _ = merge.merge_options(template, annotations, translated, namespace)
+        options, _ = needs.add_rendered_secrets(written, namespace)
+    except PodDenied:  # a pod that is already injected is not denied for its annotations
+        return None
+    if written.limits_secrets:
+        return None
+    named = names.qualified((*options.secrets, *options.replace_secrets), namespace)
+    has_template_file = any(rule.template_file for rule in options.rules)
+    return replace(pods, named=named if options.limits_secrets else None, has_template_file=has_template_file)
