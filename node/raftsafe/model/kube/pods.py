@@ -202,10 +202,10 @@ def template_requests(template: Mapping[str, Any], namespace: str, store: str, s
     is_named = not spellings.isdisjoint(_annotation_words(annotations))
     if not is_named and spellings.intersection(_WORD.findall(annotations.get(_REPLACE, ""))):
         return bool(spellings.intersection(_referenced_secrets(template.get("spec"))))
-    return is_named or (secret.startswith(f"{namespace}/") and not _names_any(annotations))
+    return is_named or (secret.startswith(f"{namespace}/") and not names_any(annotations))
 
 
-def _names_any(annotations: Mapping[str, str]) -> bool:
+def names_any(annotations: Mapping[str, str]) -> bool:
     """Return whether a pod's annotations name a secret, so that the webhook limits it to those that they name."""
     naming = (text for key, text in annotations.items() if key in _NAMING or key.startswith(_VAULT_FILE))
     rules = rules_of({"SAFE_RENDER": annotations.get("raftsafe.io/render", "")})

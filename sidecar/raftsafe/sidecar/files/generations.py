@@ -51,8 +51,6 @@ class RenderedFile:
     """The new content, or None to keep the current file."""
     mode: int | None = None
     """The file mode, or None for the pod's default."""
-    omitted: tuple[str, ...] = ()
-    """The foreign secrets (see room.py) that the content could not include."""
 
 
 class View(Protocol):
@@ -278,12 +276,6 @@ class Generations:
         except ValueError:
             raise WriteError(reasons.WRITE_FAILED, "a secret or field name is not a valid file name") from None
         changes = self.effective_changes(update.changes)
-        # Record which foreign secrets each rendered file leaves out. A file that is kept also keeps its record.
-        omitted = {path: before.omitted.get(path, {}) for path in rendered}
-        for path, file in rendered.items():
-            if file.data is not None:
-                omitted[path] = manifest.omitted_versions(before, path, file.omitted, changes)
-        after = replace(after, omitted={path: names for path, names in omitted.items() if names})
         after = self._without_former_trials(after)
         # Record the versions that the application started with, for the changes that affect it.
         if self._track_started:

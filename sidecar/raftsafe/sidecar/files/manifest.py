@@ -5,7 +5,7 @@ validated again on reading. A manifest with any invalid entry is ignored, and al
 """
 
 import json
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Self
 
@@ -74,8 +74,6 @@ class Manifest:
     """For each secret that has changed since the application started, its version at that time, or 0 if it was absent.
     None if that is unknown. See in_use.py.
     """
-    omitted: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
-    """For each rendered file, the foreign secrets that it omits. omitted_versions() explains their numbers."""
     trials: Mapping[str, int] = field(default_factory=dict)
     """With `hold=yes`, the versions of the first complete set that were on trial when it was written."""
     written: Mapping[str, int] = field(default_factory=dict)
@@ -107,7 +105,7 @@ class Manifest:
         )
 
     def has_same_contents(self, other: Self) -> bool:
-        """Return whether both manifests are equal, ignoring the index, the floors and the omitted secrets."""
+        """Return whether both manifests are equal, ignoring the index and the floors."""
         held = (self.secrets, self.rendered, self.complete, self.store, self.former, self.started)
         return held == (other.secrets, other.rendered, other.complete, other.store, other.former, other.started)
 
@@ -168,22 +166,6 @@ def _next_write_times(before: Manifest, update: FilesUpdate) -> dict[str, int]:
     return written
 
 
-def omitted_versions(before: Manifest, path: str, omitted: Iterable[str], changed: Container[str]) -> dict[str, int]:
-    """Return the entry of `Manifest.omitted` for the file `path`, which is now rendered without `omitted`.
-
-    Each omitted secret maps to a version:
-
-    - If it was already omitted, it keeps its number.
-    - If its own new value caused the omission (it is in `changed`), this is the last version that the file held.
-    - Otherwise, this is 0.
-    """
-    already_omitted = before.omitted.get(path, {})
-    versions_in_file = before.versions() if path in before.rendered else {}
-    return {
-        name: already_omitted.get(name, versions_in_file.get(name, 0) if name in changed else 0) for name in omitted
-    }
-
-
 def encode(manifest: Manifest) -> bytes:
     """Encode a manifest as JSON. To save space, lists follow the order of the sorted secret names."""
     secrets = {
@@ -205,11 +187,6 @@ def encode(manifest: Manifest) -> bytes:
         body["trials"] = dict(manifest.trials)
     if manifest.written:
         body["written"] = [manifest.written.get(name) for name in sorted(secrets)]
-    if manifest.omitted:
-        ordered = sorted(secrets)
-        body["omitted"] = {
-            path: [versions.get(name) for name in ordered] for path, versions in manifest.omitted.items()
-        }
     return json.dumps(body, separators=(",", ":")).encode("ascii")
 
 
@@ -281,14 +258,9 @@ def decode(data: bytes) -> Manifest | None:
             return None
         index = _check_integer(body["index"], 0)
         started = _decode_started(body.get("started"))
-        omitted = {
-            path: _decode_by_position(versions, sorted(secrets)) for path, versions in body.get("omitted", {}).items()
-        }
         trials = _decode_trials(body.get("trials", {}))
         written = _decode_by_position(body["written"], sorted(secrets)) if "written" in body else {}
-        return Manifest(
-            index, body["complete"], secrets, floors, rendered, store, former, started, omitted, trials, written
-        )
+        return Manifest(index, body["complete"], secrets, floors, rendered, store, former, started, trials, written)
     except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         return None
 

@@ -15,6 +15,7 @@ from raftsafe.cli.moves.request import Request, without_namespace
 from raftsafe.cli.moves.settings import Reach, Setting
 from raftsafe.cli.moves.values_file import nested
 from raftsafe.control.injector.annotations import INJECT, PREFIX, REFERENCED, list_items, qualified_name
+from raftsafe.model.kube.pods import names_any
 
 _SECRETS: Final = PREFIX + "secrets"
 _NOTIFY: Final = PREFIX + "notify"
@@ -51,6 +52,7 @@ def forward(release: Release, render: Render, request: Request) -> Plan:
         workloads = reaches[setting].workloads
         current = _current_annotations(release, setting, workloads)
         blocks[setting] = _forward_block(current, workloads, request)
+        problems += _describe_unlisted(workloads)
 
         entrypoints = entrypoint_choice.decide(current.get(ENTRYPOINT, ""), workloads, request)
         if entrypoints.annotation:
@@ -66,6 +68,15 @@ def forward(release: Release, render: Render, request: Request) -> Plan:
     problems += side_effects.describe(release, result, render)
     problems += _describe_unreached(result, reaches, request)
     return Plan(result, blocks, problems, unknown_images)
+
+
+def _describe_unlisted(workloads: Sequence[Workload]) -> list[str]:
+    """Return a problem for each workload that would lose its files, because it names no secret so far."""
+    return [
+        f"the pods of {each.source.title} would get only the moved Secrets; list their other secrets in {_SECRETS}"
+        for each in workloads
+        if each.asks and REPLACE not in each.annotations and not names_any(each.annotations)
+    ]
 
 
 def _describe_unreached(result: Release, reaches: Mapping[Setting, Reach], request: Request) -> list[str]:
@@ -130,13 +141,12 @@ def _forward_block(current: Mapping[str, str], workloads: Sequence[Workload], re
     names = {without_namespace(name) for workload in workloads for name in request.names_for(workload)}
     has_sidecar = any(workload.asks for workload in workloads)
     if has_sidecar:
-        # These pods already use the store, and a new default would change what they get, or how they are notified.
+        # These pods already use the store, and a new default would change how they are notified.
         return {INJECT: "true", REPLACE: _list_with(current.get(REPLACE, ""), names)}
     return {
         INJECT: "true",
         # A move back leaves its list behind. It is ignored here, or all of its Secrets would move again.
         REPLACE: ", ".join(sorted(names)),
-        _SECRETS: current.get(_SECRETS, REFERENCED),
         _NOTIFY: current.get(_NOTIFY, "restart"),
     }
 
@@ -177,7 +187,7 @@ def _back_block(current: Mapping[str, Any], staying: Sequence[str]) -> Block:
     It overrides annotations, and removes none: with --reuse-values, Helm keeps a value that the file omits, and a null
     can end up in the rendered manifest.
     """
-    may_use_other_secrets = current.get(_SECRETS) != REFERENCED or _ENV in current or _RENDER in current
+    may_use_other_secrets = (current.get(_SECRETS) or REFERENCED) != REFERENCED or _ENV in current or _RENDER in current
     if staying or may_use_other_secrets:
         return {REPLACE: ", ".join(staying)}
     return {INJECT: "false"}

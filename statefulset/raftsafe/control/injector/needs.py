@@ -13,6 +13,7 @@ from typing import Final
 
 from raftsafe.control.injector import pods
 from raftsafe.control.injector.annotations import PREFIX, REFERENCED, Options, PodDenied, env_secrets, qualified_name
+from raftsafe.model.kube.pod import decode
 from raftsafe.sidecar.settings.render_rules import RenderRule
 from raftsafe.sidecar.wire import names
 lazy from raftsafe.control.injector import templates
@@ -78,9 +79,7 @@ def needs_sidecar(pod: pods.Pod, options: Options) -> bool:
     if sidecar := pods.sidecar(pod):
         is_limited = any(each["name"] == "SAFE_SECRETS" and each.get("value") for each in sidecar.get("env") or ())
         # Any other pod may be a copy of one that 0.11.0 has injected, which must still start.
-        if not is_limited and REFERENCED in ((pod.get("metadata") or {}).get("annotations") or {}).get(
-            f"{PREFIX}secrets", ""
-        ):
+        if not is_limited and REFERENCED in decode(pod).metadata.annotations.get(f"{PREFIX}secrets", ""):
             raise PodDenied(
                 f"annotation {PREFIX}secrets is {REFERENCED}, but the pod already has a container {sidecar['name']} "
                 "that gets every granted secret; remove that container, and set the annotation in the pod template"

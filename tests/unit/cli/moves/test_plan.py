@@ -13,7 +13,6 @@ ENTRYPOINT, REPLACE = "raftsafe.io/entrypoint", "raftsafe.io/replace-secrets"
 MOVED = {
     "raftsafe.io/inject": "true",
     REPLACE: "db",
-    "raftsafe.io/secrets": "(referenced)",
     "raftsafe.io/notify": "restart",
 }
 DEFAULTS = {"podAnnotations": {}, "commonAnnotations": {}, "worker": {"podAnnotations": None}}
@@ -197,6 +196,7 @@ def test_a_second_plan_adds_nothing():
     ("annotations", "block"),
     [
         (MOVED, {"raftsafe.io/inject": "false"}),
+        (MOVED | {"raftsafe.io/secrets": "(referenced)"}, {"raftsafe.io/inject": "false"}),
         (MOVED | {REPLACE: "shop/db, tls"}, {REPLACE: "tls"}),
         (MOVED | {"raftsafe.io/secrets": "(referenced), api"}, {REPLACE: ""}),
         (MOVED | {"raftsafe.io/env": "api:key as KEY"}, {REPLACE: ""}),

@@ -148,7 +148,7 @@ def test_the_gate_changes_neither_the_totals_of_a_pod_nor_its_class(all_resource
 
 def test_the_store_takes_the_gate_neither_for_a_sidecar_nor_for_the_application():
     done = injected(pod({"raftsafe.io/secrets": "db"}))
-    assert requested.requests(done, "raftsafe") == [("run", {"shop/db"}, set())]
+    assert requested.requests(done, "raftsafe") == [requested.Request("run", frozenset({"shop/db"}))]
     states = [{"name": name, "state": {"running": {}}, "restartCount": 1} for name in init_names(done)]
     observed = decode(done | {"status": {"phase": "Pending", "initContainerStatuses": states}})
     status = health.of(observed)

@@ -48,7 +48,8 @@ def test_each_kind_of_reference_requests_its_secret_and_no_other(base, annotatio
     asked = pod(base | annotations, containers=[web(**fields)], volumes=volumes)
     created = injected(asked)
     assert settings(created).secrets == ("shop/db",)
-    assert ("shop/db" not in settings(created).private_secrets) == has_own_files
+    is_listed_by_vault = base is REPLACED and annotations.keys() & VAULT.keys()
+    assert ("shop/db" not in settings(created).private_secrets) == bool(has_own_files or is_listed_by_vault)
     assert bool(settings(created).optional_secrets) == ("envFrom" in fields)
     assert injected(created) == created and "not applied" not in str(ask(created))
     for document in (asked, created):

@@ -138,7 +138,7 @@ def test_any_other_number_gives_an_optional_check_that_proves_nothing(containers
 
 def test_worker_of_a_chart_is_not_held():
     asked = with_check(":8080/pay", {"name": "worker"})
-    asked["metadata"]["annotations"]["raftsafe.io/replace-secrets"] = "db"
+    asked["metadata"]["annotations"] |= {"raftsafe.io/replace-secrets": "db", "raftsafe.io/secrets": "api"}
     assert "readinessProbe" not in container(injected(asked), "raftsafe-sidecar")
     assert settings_of(asked).verify_route.is_optional
 

@@ -16,7 +16,7 @@ from email.utils import parsedate_to_datetime
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
-from raftsafe.cli.doctor.commands import default_manifests, has_kms
+from raftsafe.cli.doctor.commands import default_manifests, env_value, has_kms
 from raftsafe.cli.doctor.facts import Facts, Installed, Node, Unknown
 from raftsafe.cli.doctor.gathering import cluster as gather_cluster
 from raftsafe.cli.doctor.gathering import pods as gather_pods
@@ -370,9 +370,14 @@ def _read_installation(
         control_troubles=dict(handshakes.troubles),
         unreachable_webhooks=unreachable,
         cut_off=cut_off,
-        next_pods=gather_upgrade.next_pods(api, store.result()["nodes"], budget),
+        next_pods=gather_upgrade.next_pods(api, store.result()["nodes"], budget, vault_json=_has_vault_json(control)),
         left_out=budget.left_out,
     )
+
+
+def _has_vault_json(control: Sequence[Mapping[str, Any]] | Unknown) -> bool:
+    pods = () if isinstance(control, Unknown) else control
+    return any(env_value({"template": pod}, "SAFE_VAULT_JSON") == "true" for pod in pods)
 
 
 def _without_unused_class(absent: list[str], documents: Mapping[str, Any]) -> list[str]:

@@ -22,13 +22,18 @@ if TYPE_CHECKING:
 _KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet", "CronJob")
 
 
-def next_pods(api: Api, nodes: Sequence[Node] | Unknown, budget: Budget) -> list[NextPods] | Unknown:
-    """Return the workloads for which something changes, or none if no node is known to be of an older release."""
+def next_pods(
+    api: Api, nodes: Sequence[Node] | Unknown, budget: Budget, *, vault_json: bool = False
+) -> list[NextPods] | Unknown:
+    """Return the workloads for which something changes, or none if no node is known to be of an older release.
+
+    `vault_json` is the webhook's setting SAFE_VAULT_JSON.
+    """
     statuses = () if isinstance(nodes, Unknown) else (node.status for node in nodes if node.status)
     if all(status.newest_level >= Level.PLANS for status in statuses):
         return []
     try:
-        found = filter(None, (_predict(*each) for each in _templates(api)))
+        found = filter(None, (_predict(*each, vault_json) for each in _templates(api)))
         return [each for each in found if budget.admits("upgrade", each.namespace, each)]
     except ForbiddenError:
         return Unknown("you may not list the workloads and pods of all namespaces", refused=True)
@@ -54,17 +59,17 @@ def _templates(api: Api) -> Iterator[tuple[str, str, Document]]:
             yield title, pod.metadata.namespace, listed
 
 
-def _predict(title: str, namespace: str, template: Document) -> NextPods | None:
+def _predict(title: str, namespace: str, template: Document, vault_json: bool) -> NextPods | None:
     """Return None if the pods are admitted, and get the same secrets as before."""
     pod = decode(template)
     annotations = pod.metadata.annotations
-    pods = NextPods(title, namespace, pod.spec.account, admission.denial(template, namespace))
+    pods = NextPods(title, namespace, pod.spec.account, admission.denial(template, namespace, vault_json))
     if pods.denial:
         return pods
     if (pod.metadata.labels | annotations).get(INJECT) != "true" or annotations.get(f"{PREFIX}secrets", "").strip():
         return None
     try:
-        translated = vault.translate(annotations, namespace)
+        translated = vault.translate(annotations, namespace, always_json=vault_json)
         written, _ = merge.merge_options(template, annotations, translated, namespace)
         options, _ = needs.add_rendered_secrets(written, namespace)
     except PodDenied:  # a pod that is already injected is not denied for its annotations

@@ -107,16 +107,15 @@ def sized(name, kibibytes):
 
 
 SMALL = annotated(WEB, "size: 1Mi")
-ONLY_REFERENCED = annotated(SMALL, "secrets: (referenced)")
-MOUNTED = ONLY_REFERENCED + SUB_PATH.replace(", subPath: ca.crt", "")
+MOUNTED = SMALL + SUB_PATH.replace(", subPath: ca.crt", "")
 
 
 @pytest.mark.parametrize(
     ("text", "sizes", "expected"),
     [
-        (ONLY_REFERENCED, {"db": 100, "other": 900}, ""),
-        (SMALL, {"db": 100, "other": 900}, "FAIL"),
-        (ONLY_REFERENCED, {"db": 300}, "warn"),
+        (SMALL, {"db": 100, "other": 900}, ""),
+        (annotated(SMALL, "secrets: other"), {"db": 100, "other": 900}, "FAIL"),
+        (SMALL, {"db": 300}, "warn"),
         (MOUNTED, {"db": 300}, "FAIL"),
         (WEB, {"db": 900}, ""),
     ],

@@ -120,11 +120,10 @@ MISTAKES = [
     (WEB, {"live_secrets": {"shop/db": LiveSecret(1, None, 4000)}}, "warn writers", "values may differ"),
     (WEB.replace("raftsafe.io/replace", "replace"), {"secrets": []}, "FAIL references", "still read shop/db"),
     (HOOK.replace("key: password", "key: old") + "---\n" + HOOK, {}, "FAIL secrets", "needs the key old"),
-    (annotated(WEB, "mode: native\n        k8up.io/backupcommand: pg_dump"), {}, "warn admission", "backupcommand"),
+    (annotated(WEB, 'user: "0"'), {}, "warn admission", "runs as root"),
     (WEB, {"live": DENY}, "FAIL egress", "shop/egress blocks Deployment shop/web from the store"),
     (HOOK + ALLOW, {"live": DENY}, "FAIL egress", "this hook runs before"),
     (ENTRYPOINT.replace("web:1", "web:2"), {"live": ENTRYPOINT}, "warn entrypoints", "changes to web:2"),
-    (WEB, {"secrets": [secret(), secret("shop/other")]}, "warn readers", "can read shop/other"),
 ]
 
 

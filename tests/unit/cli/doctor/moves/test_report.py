@@ -43,7 +43,7 @@ def lines(findings):
 
 def test_passing_check_is_three_lines():
     assert lines(examine(release(WEB), control=READY)) == [
-        "ok  admission, secrets, references, writers, egress, entrypoints, webhook, readers",
+        "ok  admission, secrets, references, writers, egress, entrypoints, webhook",
         "    secrets: shop/db in the store and granted",
         "passed (here)",
     ]
@@ -71,7 +71,6 @@ SHARED = {
     "not annotated": (NIGHTLY, {}),
     "no other Secret": (WEB + "          envFrom: [{secretRef: {name: other}}]\n", {}),
     "blocked": (WEB, {"live": DENY}),
-    "reads another": (WEB, {"secrets": [secret(), secret("shop/other")]}),
 }
 
 
