@@ -186,6 +186,6 @@ def test_plain_put_is_tried_before_the_level_rises(shop: Shop) -> None:
     shop.applications.may_go_on.set()
     shop.roll(CURRENT)
     done = shop.type("put", case.secret, stdin=NEW_VALUE)
-    assert done.code == 1 and done.out.splitlines()[-1].startswith("undone"), done
+    assert done.code == 1 and done.err.splitlines()[-1].startswith("undone"), done
     assert len(shop.applications.reached[case]) == 1
     assert {status["level"] for status in shop.status().values()} == {level}

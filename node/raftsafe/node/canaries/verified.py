@@ -126,11 +126,11 @@ class VerifiedKeeper:
             now = self._clock.now()
             lasting = {key: end for key, end in self._presumed_until.items() if now < end}
             self._presumed_until = lasting | dict.fromkeys(self._announced(), now + PRESUMED_SECONDS)
-            self._store.is_presumed_verified = self._is_presumed if self._presumed_until else None
+            self._store.presume_verified(self._is_presumed if self._presumed_until else None)
             await asyncio.sleep(PRESUME_INTERVAL_SECONDS)
         if self._presumed_until:
             await asyncio.sleep(2 * REPORT_SECONDS)  # by then, each node has stored the fact
-        self._store.is_presumed_verified = None
+        self._store.presume_verified(None)
 
     def _is_presumed(self, name: str) -> bool:
         return digest(name) in self._presumed_until

@@ -47,10 +47,6 @@ class Rehearsal:
         """Return the result that Store.apply would return."""
         return rehearse(self._draft, self.spare, command, self._limits)
 
-    def get(self, name: str) -> Record | None:
-        """Return the record that a secret would have afterwards."""
-        return self._draft.get(name)
-
     @property
     def usage(self) -> Mapping[str, Usage]:
         """What the namespaces that were changed would hold afterwards."""
@@ -76,8 +72,10 @@ class Store:
         """The names that have changed since the last call to `drain_changes`."""
         self._pruned: dict[str, Version] = {}
         """The previous version, without its value, of each secret whose quota leaves it no history. Not replicated."""
-        self.is_presumed_verified: Callable[[str], bool] | None = None
-        """Says which secrets are shown as verified, while the level cannot store that. Not replicated."""
+        self._is_presumed_verified: Callable[[str], bool] | None = None
+        """Says which secrets are shown as verified although that is not stored. Not replicated."""
+        self._presumed: dict[str, tuple[Record, Record]] = {}
+        """Each such record as it is stored and as it is shown. Callers compare records by their identity."""
         self.erased = 0
         """Log entries and snapshots up to this index may hold a value or key that the state no longer has, and must be
         erased. Not replicated. After a snapshot is adopted, it is that snapshot's index."""
@@ -176,6 +174,11 @@ class Store:
         """Start a dry run on the current state."""
         return Rehearsal(self._state, self._limits)
 
+    def foresee(self, command: Command) -> dict[str, Record | None]:
+        """Return the records that the command would change, by name, with None for a purged one. Nothing changes."""
+        outcome = decide(self._state, command, self._state.index + 1, self._limits)
+        return {outcome.purged: None} if outcome.purged else {record.name: record for record in outcome.records}
+
     def answered(self, rid: bytes) -> bytes | None:
         """Return the result of the request with this ID, or None if it is not remembered."""
         return self._state.answered.get(rid)
@@ -235,6 +238,7 @@ class Store:
     def recover(self, keys: Mapping[int, bytes], wall_ms: int) -> None:
         """Turn the only surviving copy of a store into a new store with these keys, as `replace_keys` allows."""
         self.replace_keys(keys)
+        self.presume_verified(None)  # the records below are stored
         for record in self.with_applier():
             self._state.put(after_recovery(record, wall_ms, self.level))
 
@@ -277,11 +281,22 @@ class Store:
     def get(self, name: str) -> Record | None:
         """Return the record of a secret, even a deleted one, or None."""
         record = self._state.records.get(name)
-        return record if record is None or self.is_presumed_verified is None else self._as_presumed(record)
+        return record if record is None or self._is_presumed_verified is None else self._as_presumed(record)
 
     def _as_presumed(self, record: Record) -> Record:
-        is_presumed = self.is_presumed_verified is not None and self.is_presumed_verified(record.name)
-        return replace(record, verified=True) if is_presumed else record
+        if self._is_presumed_verified is None or record.verified or not self._is_presumed_verified(record.name):
+            return record
+        stored, shown = self._presumed.get(record.name, (None, record))
+        if stored is not record:
+            shown = replace(record, verified=True)
+            self._presumed[record.name] = record, shown
+        return shown
+
+    def presume_verified(self, is_verified: Callable[[str], bool] | None) -> None:
+        """Show these secrets as verified, while the level cannot store that. None ends it."""
+        self._is_presumed_verified = is_verified
+        if is_verified is None:
+            self._presumed.clear()
 
     def history_from(self, record: Record, version: int) -> tuple[Version, ...]:
         """Return a secret's older versions from `version` on, or none if this node no longer knows that one."""
@@ -298,7 +313,7 @@ class Store:
 
     def canaries(self) -> list[Record]:
         """Return the secrets whose canary is running or was undone."""
-        return [self._state.records[name] for name in self._state.canaries]
+        return [self._as_presumed(self._state.records[name]) for name in self._state.canaries]
 
     @property
     def verified(self) -> Set[str]:
@@ -311,7 +326,7 @@ class Store:
 
     def with_applier(self) -> list[Record]:
         """Return the secrets that have an applier, deleted ones included."""
-        return [self._state.records[name] for name in self._state.with_applier]
+        return [self._as_presumed(self._state.records[name]) for name in self._state.with_applier]
 
     @property
     def generates(self) -> bool:

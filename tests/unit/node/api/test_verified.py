@@ -208,7 +208,7 @@ async def test_previous_level_stores_false_as_the_previous_release_does(api, pla
 class TestPreviousLevel:
     @pytest.fixture(autouse=True)
     def presumed(self, api, plain):
-        api.node.store.is_presumed_verified = NAME.__eq__
+        api.node.store.presume_verified(NAME.__eq__)
 
     @pytest.mark.parametrize("way", WAYS)
     async def test_plain_write_is_tried(self, api, way):

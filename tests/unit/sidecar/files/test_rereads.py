@@ -36,7 +36,7 @@ class Pod:
         settings = self._settings
         view = MountedDirectories(settings.target, settings.replaced, None) if settings.replaced else None
         self.files = Generations(settings.target, view=view)
-        self.rereads = rereads.start(settings, self.files)
+        self.rereads = rereads.start(settings, self.files, on_read=lambda: None)
         self.files.recover()
         self.rereads.recover()
 
