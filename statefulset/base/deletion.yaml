@@ -1,6 +1,5 @@
-# Warns of a SafeSecret that its tool will delete and recreate, which withdraws its secret unless it is retained.
-# Also warns of a hook that its tool does not wait for, or removes. ownership.py and hooks.py in controller/safesecrets
-# have the same rules.
+# Denies a SafeSecret whose hook annotations keep its values from the store. controller/safesecrets/hooks.py has the same
+# rules.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -17,40 +16,33 @@ spec:
         apiVersions: ["*"]
         operations: [CREATE, UPDATE]
         resources: [safesecrets]
-  variables:
-    # The copy that serves the migration of a first installation, and makes way for an ordinary SafeSecret.
-    - name: isTemporaryCopy
+  matchConditions:
+    # An object that exists already must stay editable, or its finalizer could not be removed.
+    - name: annotations-are-new
       expression: >-
-        has(object.metadata.annotations)
-        && object.metadata.annotations.exists(key, key == 'helm.sh/hook' && object.metadata.annotations[key] == 'pre-install')
-        && object.metadata.annotations.exists(key,
-        key == 'helm.sh/hook-delete-policy' && object.metadata.annotations[key].contains('hook-succeeded'))
+        has(object.metadata.annotations) && (oldObject == null || !has(oldObject.metadata.annotations)
+        || oldObject.metadata.annotations != object.metadata.annotations)
+  variables:
+    - name: events
+      expression: object.metadata.annotations[?'helm.sh/hook'].orValue('')
+    - name: isDeletedByHelm
+      expression: object.metadata.annotations[?'helm.sh/hook-delete-policy'].orValue('').contains('hook-succeeded')
+    - name: isDeletedByArgo
+      expression: object.metadata.annotations[?'argocd.argoproj.io/hook-delete-policy'].orValue('').contains('HookSucceeded')
+    # The secret of a Helm test, or the copy that serves the migration of a first installation.
+    - name: isTemporary
+      expression: variables.events.startsWith('test') || variables.events == 'pre-install' && variables.isDeletedByHelm
   validations:
+    - expression: variables.isTemporary || !(variables.isDeletedByHelm || variables.isDeletedByArgo)
+      message: >-
+        this hook would be deleted once it has been created, possibly before its values are stored. Remove hook-succeeded
+        or HookSucceeded from its hook-delete-policy
     - expression: >-
-        object.spec.deletionPolicy == 'Retain' || !has(object.metadata.annotations)
-        || !object.metadata.annotations.exists(key,
-        key == 'helm.sh/hook' && !object.metadata.annotations[key].matches('^[ ,]*(test[^ ,]*[ ,]*)*$')
-        || key == 'argocd.argoproj.io/hook' && object.metadata.annotations[key] != 'Skip'
-        || key == 'argocd.argoproj.io/sync-options' && object.metadata.annotations[key].contains('Force=true'))
-      messageExpression: >-
-        'the SafeSecret ' + object.metadata.name + ' needs `deletionPolicy: Retain`. Its tool deletes and recreates ' +
-        'it; pods then lose the secret, and generated values change. `safe doctor` prints the remedy'
-    - expression: >-
-        variables.isTemporaryCopy || !has(object.spec.sealed) || !has(object.metadata.annotations)
-        || !object.metadata.annotations.exists(key,
-        key == 'helm.sh/hook' && object.metadata.annotations[key].matches('-install|-upgrade'))
-      messageExpression: >-
-        'the SafeSecret ' + object.metadata.name + ' is a hook. Helm does not wait for it, so a wrong value does not ' +
-        'fail the upgrade. Make it an ordinary resource, as in "A chart with a migration" of docs/git.md'
-    - expression: >-
-        variables.isTemporaryCopy || !has(object.metadata.annotations)
-        || object.metadata.annotations.exists(key, key == 'helm.sh/hook' && object.metadata.annotations[key].startsWith('test'))
-        || !object.metadata.annotations.exists(key,
-        key == 'helm.sh/hook-delete-policy' && object.metadata.annotations[key].contains('hook-succeeded')
-        || key == 'argocd.argoproj.io/hook-delete-policy' && object.metadata.annotations[key].contains('HookSucceeded'))
-      messageExpression: >-
-        'the SafeSecret ' + object.metadata.name + ' must not have that `hook-delete-policy`. Its tool deletes it at ' +
-        'once, possibly before its values are stored'
+        variables.isTemporary || !has(object.spec.sealed) || !variables.events.matches('-install|-upgrade')
+        || variables.events.contains('-upgrade') && variables.events.contains('-rollback')
+      message: >-
+        an upgrade or a rollback would skip this hook, so pods would keep another release's value. Make it an ordinary
+        resource, as in "A chart with a migration" of docs/git.md
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -62,7 +54,7 @@ metadata:
     app.kubernetes.io/part-of: raftsafe
 spec:
   policyName: raftsafe-retain
-  validationActions: [Warn]
+  validationActions: [Deny]
 ---
 # The finalizer `orphan` is the only trace of `kubectl delete --cascade=orphan`, and the garbage collector removes it at
 # once. This makes the garbage collector retry until safe-control has seen it, and has left the secret in the store.

@@ -35,6 +35,10 @@ rules:
   - apiGroups: [""]
     resources: [secrets, configmaps]
     verbs: [create]
+  # A volume that is in another claim than at the last start may be a restored snapshot.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [get]
   # Scaling to 0 must work while safe-control, which allows the StatefulSet controller's deletions, is down.
   - apiGroups: [""]
     resources: [pods]
@@ -96,10 +100,10 @@ rules:
   - apiGroups: [apps]
     resources: [deployments, statefulsets, daemonsets]
     verbs: [get, list, watch]
-  # A new pod waits for a SafeSecret that was applied together with its release.
+  # A new pod waits for a SafeSecret that was applied together with its release, and a write that one would revert is refused.
   - apiGroups: [raftsafe.io]
     resources: [safesecrets]
-    verbs: [get]
+    verbs: [get, list]
   # A put names the CronJobs that will not try its value. They usually have no pod at that time.
   - apiGroups: [batch]
     resources: [cronjobs]

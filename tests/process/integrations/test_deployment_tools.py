@@ -2,15 +2,14 @@
 
 import contextlib
 import json
-import re
 
 import pytest
 import yaml
 
-from raftsafe.control.controller.safesecrets import hooks, ownership
+from raftsafe.control.controller.safesecrets import hooks
 
 from .deployments import HOOK, Team, running_site
-from .programs import ROOT, blocks, need, shell, until
+from .programs import blocks, need, shell, until
 
 pytestmark = pytest.mark.slow
 
@@ -18,12 +17,12 @@ APPLY = "kubectl apply -f one.yaml"
 PRUNE = """kubectl create configmap other -n $NS --dry-run=client -o yaml | kubectl label --local -f - app=web -o yaml |
     kubectl apply -n $NS -f - --prune -l app=web --prune-allowlist raftsafe.io/v1alpha1/SafeSecret"""
 RECREATE_NAMESPACE = "kubectl delete namespace $NS; kubectl create namespace $NS; kubectl apply -f two.yaml"
-# Each action's row in rare-cases.md, its annotations, the commands before it, itself, and the value that it deploys.
+# Each action's annotations, the commands before it, itself, and the value that it deploys.
 ACTIONS = {
-    "replace": ("`kubectl replace --force`", {}, APPLY, "kubectl replace --force -f two.yaml", "two"),
-    "prune-and-revert": ("pruning", {}, APPLY, f"{PRUNE}; {APPLY}", "one"),
-    "orphan": ("`kubectl delete --cascade=orphan`", {}, APPLY, "kubectl delete --cascade=orphan -f one.yaml", "one"),
-    "namespace": ("deleting its namespace", {}, APPLY, RECREATE_NAMESPACE, "two"),
+    "replace": ({}, APPLY, "kubectl replace --force -f two.yaml", "two"),
+    "prune-and-revert": ({}, APPLY, f"{PRUNE}; {APPLY}", "one"),
+    "orphan": ({}, APPLY, "kubectl delete --cascade=orphan -f one.yaml", "one"),
+    "namespace": ({}, APPLY, RECREATE_NAMESPACE, "two"),
 }
 for major in (3, 4):
     install, upgrade = f"$HELM{major} install web ./one", f"$HELM{major} upgrade web ./two --timeout 20s"
@@ -33,8 +32,7 @@ for major in (3, 4):
             ("rollback", f"{install}; {upgrade}", f"$HELM{major} rollback web 1 --timeout 20s", "one"),
             ("uninstall", install, f"$HELM{major} uninstall web", "one"),
         ):
-            row = f"{'uninstall' if verb == 'uninstall' else 'upgrade or rollback'} of a {form}"
-            ACTIONS[f"helm{major}-{form}-{verb}"] = (row, marks, before, command, value)
+            ACTIONS[f"helm{major}-{form}-{verb}"] = (marks, before, command, value)
 
 
 @pytest.fixture(scope="module")
@@ -49,36 +47,52 @@ def team(site, tmp_path):
         yield Team(site, tmp_path, cleanup)
 
 
-def is_kept_in_the_manual(row, policy):
-    page = (ROOT / "docs/internals/rare-cases.md").read_text("utf-8")
-    rows = re.findall(r"^\| (.*) \| (kept|lost) \| (kept|lost) \|$", page, re.M)
-    ((with_delete, with_retain),) = (results for text, *results in rows if row.lower() in text.lower())
-    return (with_retain if policy == "Retain" else with_delete) == "kept"
-
-
 @pytest.mark.parametrize("control", ["stopped", pytest.param("running", marks=pytest.mark.nightly)])
-@pytest.mark.parametrize("policy", ["Delete", "Retain"])
 @pytest.mark.parametrize("action", ACTIONS)
-def test_pods_keep_or_lose_their_files_as_the_manual_says(team, action, policy, control):
-    row, annotations, before, command, value = ACTIONS[action]
-    is_kept = is_kept_in_the_manual(row, policy)
-    # An upgrade of a hook with Delete can lose the object, so a rollback starts from a fresh one.
-    team.declare(annotations, deletionPolicy=policy)
-    team.run(before, check=is_kept)
+def test_pods_keep_their_files_and_generated_values_by_default(team, action, control):
+    annotations, before, command, value = ACTIONS[action]
+    team.declare(annotations)
+    team.run(before)
     team.catch_up()
-    if team.resource() is None:
-        team.run("kubectl create -f two.yaml")
     pod = team.start_pod()
     _, key = pod.files()
 
     done = team.run_without_control(command) if control == "stopped" else team.run(command, check=False)
     team.catch_up()
 
-    if is_kept:
-        assert done.returncode == 0, done.stderr
-        assert None not in pod.seen and {each for _, each in pod.seen} == {key} and pod.files() == (value, key)
-    else:
-        assert pod.files() is None or pod.files()[1] != key
+    assert done.returncode == 0, done.stderr
+    assert None not in pod.seen and {each for _, each in pod.seen} == {key} and pod.files() == (value, key)
+
+
+def test_delete_spares_a_workload_that_is_scaled_to_zero_and_keeps_generated_values(team):
+    def key():
+        return team.run("safe get $NS/db --reveal --field key").stdout
+
+    team.declare(deletionPolicy="Delete", grants=["default"])
+    team.run(APPLY)
+    team.catch_up()
+    first = key()
+    team.run("kubectl delete -f one.yaml")
+    assert team.run("safe get $NS/db --reveal --field key", check=False).returncode == 1
+    team.run(APPLY)
+    team.catch_up()
+    annotations = json.dumps({"raftsafe.io/secrets": "db"})
+    template = f'{{"metadata": {{"labels": {{"raftsafe.io/inject": "true"}}, "annotations": {annotations}}}}}'
+    team.run("kubectl create deployment web -n $NS --image web --replicas 0")
+    team.run(f"""kubectl patch deployment web -n $NS -p '{{"spec": {{"template": {template}}}}}'""")
+    team.run("kubectl delete -f one.yaml")
+    assert key() == first
+
+
+def test_emergency_value_outlasts_a_recreated_safesecret(team):
+    team.declare()
+    team.run(APPLY)
+    team.catch_up()
+    patch = "printf fresh | safe patch $NS/db --field value"
+    assert f"the SafeSecret {team.name}" in team.run(patch, check=False).stderr
+    team.run(f"{patch} --no-canary; kubectl replace --force -f one.yaml")
+    team.run("kubectl wait -f one.yaml --for=condition=Stalled --timeout=30s")
+    assert team.run("safe get $NS/db --reveal --field value").stdout.strip() == "fresh"
 
 
 @pytest.mark.parametrize("major", [pytest.param(3, marks=pytest.mark.nightly), 4])
@@ -94,79 +108,35 @@ def test_retained_hook_that_an_earlier_release_has_reconciled_is_updated(team, m
     assert pod.seen == [("one", key), ("two", key)]
 
 
-# -- warnings --
+# -- hooks --
 @pytest.mark.parametrize(
-    ("annotations", "warns"),
+    ("annotations", "is_denied"),
     [
         ({}, False),
-        (HOOK, True),
-        ({"helm.sh/hook": "test, pre-install"}, True),
-        ({"helm.sh/hook": "test,test-success"}, False),
-        ({"helm.sh/hook": ""}, False),
-        ({"argocd.argoproj.io/hook": "PreSync"}, True),
-        ({"argocd.argoproj.io/hook": "Skip"}, False),
-        ({"argocd.argoproj.io/sync-options": "Force=true,Replace=true"}, True),
-        ({"argocd.argoproj.io/sync-options": "Prune=false"}, False),
+        (HOOK, False),
+        ({"helm.sh/hook": "pre-install", "helm.sh/hook-delete-policy": "before-hook-creation,hook-succeeded"}, False),
+        ({"helm.sh/hook": "pre-install"}, True),
+        ({"helm.sh/hook": "pre-install,pre-upgrade"}, True),
+        (HOOK | {"helm.sh/hook-delete-policy": "before-hook-creation,hook-succeeded"}, True),
+        ({"helm.sh/hook": "test", "helm.sh/hook-delete-policy": "hook-succeeded"}, False),
+        ({"argocd.argoproj.io/hook": "PreSync"}, False),
+        ({"argocd.argoproj.io/hook": "PreSync", "argocd.argoproj.io/hook-delete-policy": "HookSucceeded"}, True),
     ],
 )
-def test_api_server_warns_of_the_objects_that_doctor_names(site, annotations, warns):
-    def is_warned(policy, annotations=annotations):
-        metadata, spec = {"name": "db", "annotations": annotations}, {"generate": {"key": "bytes:32"}, **policy}
-        body = {"apiVersion": "raftsafe.io/v1alpha1", "kind": "SafeSecret", "metadata": metadata, "spec": spec}
-        response = site.plane.http.post(
-            "/apis/raftsafe.io/v1alpha1/namespaces/default/safesecrets?dryRun=All", json=body
-        )
-        assert response.is_success, response.text
-        return "deletionPolicy: Retain" in response.headers.get("Warning", "")
-
-    until(lambda: is_warned({}, HOOK), "the policy is in effect")
-    assert is_warned({}) == bool(ownership.recreated_as(annotations)) == warns
-    assert not is_warned({"deletionPolicy": "Retain"})
-
-
-@pytest.mark.parametrize(
-    ("annotations", "count"),
-    [
-        ({}, 0),
-        (HOOK, 1),
-        ({"helm.sh/hook": "pre-install", "helm.sh/hook-delete-policy": "before-hook-creation,hook-succeeded"}, 0),
-        ({"helm.sh/hook": "pre-install"}, 1),
-        ({"helm.sh/hook": "pre-upgrade", "helm.sh/hook-delete-policy": "before-hook-creation,hook-succeeded"}, 2),
-        ({"helm.sh/hook": "test", "helm.sh/hook-delete-policy": "hook-succeeded"}, 0),
-        ({"argocd.argoproj.io/hook": "PreSync", "argocd.argoproj.io/hook-delete-policy": "HookSucceeded"}, 1),
-    ],
-)
-def test_api_server_warns_of_a_hook_that_its_tool_does_not_wait_for_or_removes(site, annotations, count):
+def test_api_server_denies_the_hooks_for_which_doctor_fails(site, annotations, is_denied):
     def manifest(annotations):
-        spec = {"sealed": {"key": "safe1.AAAA"}, "deletionPolicy": "Retain"}
-        metadata = {"name": "db", "annotations": annotations}
+        metadata, spec = {"name": "db", "annotations": annotations}, {"sealed": {"key": "safe1.AAAA"}}
         return {"apiVersion": "raftsafe.io/v1alpha1", "kind": "SafeSecret", "metadata": metadata, "spec": spec}
 
-    def warnings(annotations):
+    def denies(annotations):
         path = "/apis/raftsafe.io/v1alpha1/namespaces/default/safesecrets?dryRun=All"
         response = site.plane.http.post(path, json=manifest(annotations))
-        assert response.is_success, response.text
-        return response.headers.get("Warning", "").count("the SafeSecret db ")
+        assert response.is_success or "raftsafe-retain" in response.text, response.text
+        return not response.is_success
 
-    until(lambda: warnings({"helm.sh/hook": "pre-upgrade"}), "the policy is in effect")
-    assert warnings(annotations) == count
-    assert len(list(hooks.mistakes(manifest(annotations)))) == count
-
-
-def test_doctor_names_a_hook_until_its_remedy_has_made_the_upgrade_safe(team):
-    check = "$HELM4 upgrade web ./two --dry-run=server -o json | safe doctor -f -"
-    team.declare(HOOK)
-    assert "needs `deletionPolicy: Retain`" in team.run("$HELM4 install web ./one").stderr
-    pod = team.start_pod()
-    _, key = pod.files()
-    for command in (check, "safe doctor -n $NS"):
-        assert "it is a Helm hook" in " ".join(team.run(command, check=False).stdout.split())
-    team.declare(HOOK, deletionPolicy="Retain")
-    team.run(re.search(r"`(kubectl patch .*?)`", " ".join(team.run(check, check=False).stdout.split()))[1])
-    assert "Retain" not in team.run(check, check=False).stdout
-    team.run("$HELM4 upgrade web ./two")
-    team.catch_up()
-    assert pod.seen == [("one", key), ("two", key)]
+    until(lambda: denies({"helm.sh/hook": "pre-upgrade"}), "the policy is in effect")
+    found = hooks.mistake(manifest(annotations))
+    assert denies(annotations) == bool(found and found.is_denied) == is_denied
 
 
 # -- pipelines --

@@ -178,7 +178,7 @@ def test_release_with_a_hook_at_each_upgrade_moves_to_the_recipe_as_the_changelo
     release.install()
 
     (release.templates / "db.yaml").write_text(TEMPLATE)
-    release.team.run("kubectl -n $NS delete safesecret db")
+    release.team.run("kubectl -n $NS delete safesecret db --cascade=orphan")
     release.commit(WRONG)
     release.assert_undone(release.deploy())
     release.commit("second")

@@ -8,7 +8,6 @@ import base64
 import json
 import os
 import random
-from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -129,7 +128,8 @@ async def test_a_saved_copy_replaces_a_missing_secret(restored):
 
 
 def test_a_generated_safesecret_that_returns_with_etcd_has_its_old_value(plane):
-    path, spec = "/apis/raftsafe.io/v1alpha1/namespaces/mill/safesecrets", {"generate": {"key": "bytes:32"}}
+    path = "/apis/raftsafe.io/v1alpha1/namespaces/mill/safesecrets"
+    spec = {"generate": {"key": "bytes:32"}, "deletionPolicy": "Delete"}
     plane.token("mill", "default")
     resource = {"apiVersion": "raftsafe.io/v1alpha1", "kind": "SafeSecret", "metadata": {"name": "key"}, "spec": spec}
     with Store(plane) as store, reconciler(store) as control:
@@ -141,7 +141,6 @@ def test_a_generated_safesecret_that_returns_with_etcd_has_its_old_value(plane):
         assert control.reconcile("mill/key") is None and client.get(routes.GET_SECRET, "mill/key").data.deleted
         returned = plane.create(path, **resource) | {"status": snapshot["status"]}
         plane.http.put(f"{path}/key/status", json=returned).raise_for_status()
-        control._now = lambda: (datetime.now(UTC) + timedelta(hours=1)).strftime("%Y-%m-%dT%H:%M:%SZ")
         control.reconcile("mill/key")
         assert client.get(routes.VALUE, "mill/key").data.fields == before
 

@@ -108,8 +108,9 @@ class SafeSecrets:
         self._objects.create(*key[:3], {"kind": "SafeSecret", "metadata": {"name": name}, "spec": spec})
         until(lambda: file_of(self._pod, secret, "key"), f"{secret} to arrive")
         self._objects.delete(key)
-        until(lambda: not self._objects.read(*key) and not file_of(self._pod, secret, "key"), f"{secret} to be removed")
+        until(lambda: not self._objects.read(*key), f"the SafeSecret {secret} to be removed")
         self._client.send(routes.PURGE, secret)
+        until(lambda: not file_of(self._pod, secret, "key"), f"{secret} to be removed")
         yield "SafeSecrets"
 
 

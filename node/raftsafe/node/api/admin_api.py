@@ -19,7 +19,7 @@ from raftsafe.model.api.routes import UPDATE_CLUSTER
 from raftsafe.model.errors import LOCAL_READ, Rejected, Retry
 from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.model.quota import OWN
-from raftsafe.node.api import audit, auth, cleanups, context, problems
+from raftsafe.node.api import audit, auth, cleanups, context, declarations, problems
 from raftsafe.node.api.idempotency import IdempotencyKeys
 from raftsafe.node.api.interfaces import Services
 from raftsafe.node.api.limits import MAX_REQUESTS, RequestLimits
@@ -270,6 +270,7 @@ class AdminApi:
         store = self.services.store
         await self.require_writable()
         data = encode(command, store.level)
+        await self.refuse_reverted(command)
         if (
             # Concurrent large changes count towards pacing, unless there is no other namespace to delay.
             len(data) >= SLOT_BYTES
@@ -285,6 +286,12 @@ class AdminApi:
         result = await self.proposals.propose(command.rid, data, ctx.remaining_seconds(), audit_late)
         cleanups.mark(result, command, in_cleanup)
         return result
+
+    async def refuse_reverted(self, command: commands.Command) -> None:
+        """Raise Rejected if a SafeSecret would revert the command. Raises Retry."""
+        if specs := await declarations.find_specs(self.services, context.current().action, command):
+            await self.wait_until_current()
+            declarations.refuse_reverted(self.services, command, specs)
 
     async def wait_until_applied(self, index: int) -> None:
         """Wait until the local copy has the change that this request committed at `index`. Raises Retry."""

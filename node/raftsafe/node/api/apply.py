@@ -31,6 +31,8 @@ from raftsafe.node.api import (
     authorship,
     batch_rights,
     blank_fields,
+    comebacks,
+    comparison,
     content_checks,
     context,
     repeats,
@@ -45,6 +47,7 @@ from raftsafe.node.api.values import (
     check_write,
     comparer,
     decrypt_version,
+    fields_to_compare,
 )
 from raftsafe.node.certificates import checks, pem
 from raftsafe.node.store import commands
@@ -71,6 +74,8 @@ async def apply(api: AdminApi, call: Call[Apply, ApplyQuery]) -> Applied:
         # The route has already charged one unit, which pays for the first secret.
         len(declared) - 1 + sum(len(secret.sealed) + GENERATE_COST * len(secret.patterns) for secret in declared)
     )
+    if call.query.compare:
+        return await comparison.compare(api, declared, len(call.data))
     await batch_rights.require_puts(api.services, declared)
     await api.admit_to_namespace(declared[0].name.partition("/")[0], len(call.data))
     declared = await _resolve_values(api, declared)
@@ -191,8 +196,10 @@ async def _dry_run(api: AdminApi, declared: tuple[Declared, ...], origin: Origin
     readable &= {secret.name for secret in compared}
     unknown = {secret.name for secret in compared if _supplied_values(secret)} - readable
     # The command is None if no secret would change.
-    rehearsal = store.rehearsal()
     command = build_batch(api, declared, findings, origin, readable)
+    if command is not None:
+        await api.refuse_reverted(command)
+    rehearsal = store.rehearsal()
     room_before = rehearsal.room()
     answer = _build_response(
         api, declared, findings, UNCHANGED_RESULT if command is None else api.predict(rehearsal, command)
@@ -282,7 +289,7 @@ def build_batch(
     declared_and_stored = [(secret, store.get(secret.name)) for secret in declared]
     changes = []
     for asked, record in declared_and_stored:
-        secret = _as_required(api, asked, origin)
+        secret = _with_comebacks(api, _as_required(api, asked, origin), record, origin)
         added = _is_canary_added(api, asked, record, origin)
         for change in _commands_for(api, secret, record, origin, compare=readable is None or secret.name in readable):
             marked = always_canary.part_with_reasons(
@@ -292,6 +299,19 @@ def build_batch(
     # The batch is a conflict unless each secret was last changed at this log index. 0 means that it does not exist.
     expect = tuple((secret.name, 0 if record is None else record.index) for secret, record in declared_and_stored)
     return commands.Batch(**origin, expect=expect, changes=tuple(changes)) if changes else None
+
+
+def _with_comebacks(api: AdminApi, secret: Declared, record: Record | None, origin: Origin) -> Declared:
+    """Give returning generated fields their last values. Raises Rejected for a SafeSecret with a replaced value."""
+    if record is None:
+        return secret
+    decrypt = functools.partial(fields_to_compare, api, secret.name)
+    is_safesecret = _is_by_safe_control(api, origin)
+    if is_safesecret:
+        comebacks.refuse_replaced(record, _supplied_values(secret), decrypt)
+    # Whoever deletes a secret and applies a file again asks for new values, unlike a tool that recreates a SafeSecret.
+    returning = comebacks.generated_values(record, secret.patterns, decrypt, across_deletion=is_safesecret)
+    return replace(secret, fields={**secret.fields, **returning})
 
 
 def _as_required(api: AdminApi, secret: Declared, origin: Origin) -> Declared:

@@ -14,6 +14,7 @@ from msgspec import UNSET, UnsetType
 from raftsafe.model.api.answers import LoginRisks, Sidecar, Standing, Verdict
 from raftsafe.model.api.answers_cluster import KeyRing, Kms
 from raftsafe.model.api.answers_consumers import Consumers
+from raftsafe.model.kube.documents import Document
 from raftsafe.node.backup.header import StoreKeys
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.base.histogram import Histogram
@@ -94,12 +95,12 @@ class Sidecars(Protocol):
 class Explainer(Protocol):
     """Explains whether a workload gets a secret. Implemented in raftsafe.node.delivery.explain."""
 
-    def explain_secret(self, namespace: str, serviceaccount: str, name: str, sees_pods: bool) -> Verdict:
-        """Explain whether a workload gets one secret. Only with `sees_pods` does that reveal whether it has pods."""
+    def explain_secret(self, namespace: str, serviceaccount: str, name: str) -> Verdict:
+        """Explain whether a workload gets one secret."""
         ...
 
     def explain_granted(
-        self, namespace: str, serviceaccount: str, within: str, limit: int, sees_pods: bool
+        self, namespace: str, serviceaccount: str, within: str, limit: int
     ) -> tuple[list[Verdict], int]:
         """Explain the first `limit` secrets that are granted to a workload, and return their total number too.
 
@@ -180,6 +181,8 @@ class Services:
     """None outside Kubernetes."""
     find_consumers: Callable[[Record], Awaitable[Consumers]] | None = None
     """Asks the API server about the workloads that use a secret."""
+    safesecret_specs: Callable[[set[str]], Awaitable[dict[str, Document]]] | None = None
+    """Asks the API server for the SafeSecrets of these secrets."""
     logins: Logins | None = None
     restart_trouble: Callable[[], str] = lambda: ""
     """Returns why a new pod would not get this node's keys from Kubernetes, or "" if no reason is known."""

@@ -147,7 +147,7 @@ def revived_fields(api: AdminApi, record: Record, version: int, before: Record |
     if restored is None:
         return ()
     if restored.recipe is None or not restored.recipe.generate:  # such as a password that was imported
-        fields = _fields_to_compare(api, record.name, restored)
+        fields = fields_to_compare(api, record.name, restored)
         return tuple(sorted(logins_of(api, before).brought_back(fields))) if before and fields else ()
     earlier_versions = [old for old in record.history if old.version < version and old.mark not in (SUPERSEDED, UNDONE)]
     accepted_digests = {
@@ -244,7 +244,7 @@ async def check_write(
     if settled is None or settled.deleted:
         return await checks.check(fields, now_ms, None, change.start_ms)
     not_before_ms = None if change is NONE else change.over(settled.attributes).start_ms
-    return await checks.check(fields, now_ms, _fields_to_compare(api, name, settled), not_before_ms)
+    return await checks.check(fields, now_ms, fields_to_compare(api, name, settled), not_before_ms)
 
 
 async def check_stored(api: AdminApi, name: str, version: int, change: Attributes) -> list[checks.Finding]:
@@ -256,13 +256,13 @@ async def check_stored(api: AdminApi, name: str, version: int, change: Attribute
     if content is None:
         return []
     earlier = [old for old in record.history if old.version < version and old.mark not in (SUPERSEDED, UNDONE)]
-    before = _fields_to_compare(api, name, earlier[-1]) if earlier and earlier[-1].mark != DELETED else None
-    fields = _fields_to_compare(api, name, content)
+    before = fields_to_compare(api, name, earlier[-1]) if earlier and earlier[-1].mark != DELETED else None
+    fields = fields_to_compare(api, name, content)
     not_before_ms = change.over(record.attributes).start_ms
     return await checks.check(fields, content.created_ms, before, not_before_ms) if fields else []
 
 
-def _fields_to_compare(api: AdminApi, name: str, content: Version | Record) -> Fields | None:
+def fields_to_compare(api: AdminApi, name: str, content: Version | Record) -> Fields | None:
     """Return the fields of a version, or None if it cannot be decrypted. A write must be able to replace it anyway."""
     try:
         return decrypt_version(api, name, content)
@@ -335,7 +335,7 @@ def _repeats_trial(api: AdminApi, record: Record, body: Patch) -> bool:
         return False
     if body.if_version not in (None, record.version) or not (body.fields or _names_layout_on_trial(record, body)):
         return False
-    stored = _fields_to_compare(api, record.name, record)
+    stored = fields_to_compare(api, record.name, record)
     if stored is None or body.over(record.attributes) != record.attributes:
         return False
     removed = dict(record.settled().fields).keys() - stored.keys()

@@ -37,6 +37,11 @@ def of_write(actor: str) -> str:
     return _shortened(f"user:{actor}")
 
 
+def is_user(author: str) -> bool:
+    """Return whether a caller wrote the version, and neither a SafeSecret nor the store."""
+    return author.startswith("user:")
+
+
 def of_undo(actor: str) -> str:
     """Return the author of the version that undoes a canary."""
     if actor.startswith(NODE_PREFIX):

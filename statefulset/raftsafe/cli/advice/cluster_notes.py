@@ -1,4 +1,4 @@
-"""Warns of what only the API server knows about a secret: that a SafeSecret declares it, which pods request it,
+"""Warns of what only the API server knows about a secret: which pods request it,
 which still use the Kubernetes Secret of its name, and whether its service accounts exist.
 
 These lookups never fail a command. They are skipped if the store is not reached through the API server.
@@ -9,22 +9,19 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from raftsafe.client.errors import ClientError, Tolerating
+from raftsafe.client.errors import ClientError
 from raftsafe.client.together import BackgroundCall
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
-from raftsafe.model.api import routes
 from raftsafe.terminal import output
 lazy from raftsafe.cli.advice import many_namespaces
-lazy from raftsafe.client.advice import unrequested, workload_notes
-lazy from raftsafe.control.controller.safesecrets import drift
+lazy from raftsafe.client.advice import workload_notes
 lazy from raftsafe.model.kube import kube_paths
 lazy from raftsafe.model.kube import pods as specs
 
 if TYPE_CHECKING:
     from raftsafe.client.connection import Tunnel
     from raftsafe.client.http import Client
-    from raftsafe.model.api.answers import Secret, Verdict
-    from raftsafe.model.api.answers_cluster import Restored
+    from raftsafe.model.api.answers import Verdict
 
 _TIMEOUT_SECONDS: Final = 5.0
 _GRACE_SECONDS: Final = 1.0
@@ -33,52 +30,6 @@ _ROTATION_SECONDS: Final = 30.0
 """How long it waits for the users of a secret that rotates, which the user needs to know before a login ends."""
 _INJECTED: Final = "raftsafe.io/injected"
 _KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Pod")
-
-
-def warn_of_reverts(client: Client, names: Collection[str], *, wrote_fields: bool = False) -> None:
-    """Say what SafeSecrets will revert in these secrets, which the command has just changed."""
-
-    def find(tunnel: Tunnel) -> Iterator[str]:
-        for name, resource in _safe_secrets(tunnel, set(names)):
-            text = drift.forecast(resource, _read(client, name), wrote_fields)
-            if text:
-                yield f"warning: {text}"
-
-    _print_lookup(client, find, "a SafeSecret will revert this")
-
-
-def warn_of_readers(client: Client, grants: Mapping[str, Collection[str]]) -> None:
-    """Name the workloads to which these grants, by secret, give a secret that they never asked for."""
-
-    def find(tunnel: Tunnel) -> Iterator[str]:
-        namespaces = {grant.partition("/")[0] for workloads in grants.values() for grant in workloads}
-        pods: Iterable[dict[str, Any]] | None
-        pods = many_namespaces.objects(tunnel, kube_paths.PODS, namespaces, labelSelector=_INJECTED)
-        if pods is None:
-            pods = (pod for namespace in namespaces for pod in _injected_pods(tunnel, namespace))
-        readers = (reader for pod in pods for reader in unrequested.readers([pod], tunnel.namespace))
-        for line in unrequested.describe(readers, grants):
-            yield f"warning: {line}; {unrequested.REMEDY}"
-
-    if any(grants.values()):
-        _print_lookup(client, find, "a workload gets a secret that it does not reference")
-
-
-def warn_of_restored_readers(client: Client, name: str) -> None:
-    """Like `warn_of_readers`, for a secret whose earlier grants apply again."""
-    if client.connection.tunnel is None:
-        return
-    with contextlib.suppress(ClientError):
-        stored = _read(client, name)
-        if stored:
-            warn_of_readers(client, {name: stored.grants})
-
-
-def warn_of_restore(client: Client, result: Restored) -> None:
-    """Give both warnings for the secrets and grants that the result of a restore lists."""
-    changed = {*result.restored_names, *result.replaced_names, *result.removed_names, *result.regranted_names}
-    warn_of_reverts(client, changed, wrote_fields=True)
-    warn_of_readers(client, {each.name: each.grants_added or () for each in result.changes if each.name in changed})
 
 
 def warn_of_accounts(client: Client, grants: Mapping[str, Collection[str]]) -> None:
@@ -238,42 +189,8 @@ def _print_lookup(
         output.note(f"note: it is unknown whether {question}: {failure}")
 
 
-def _safe_secrets(tunnel: Tunnel, names: set[str]) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield the name and the SafeSecret of each of these secrets that has one which the user may read."""
-    session = tunnel.user.session
-    namespaces = {name.partition("/")[0] for name in names}
-    everywhere = many_namespaces.objects(tunnel, kube_paths.SAFE_SECRETS, namespaces)
-    if everywhere is not None:
-        by_name = {f"{each['metadata']['namespace']}/{each['metadata']['name']}": each for each in everywhere}
-        yield from ((name, by_name[name]) for name in sorted(names & by_name.keys()))
-        return
-    for namespace in sorted(namespaces):
-        path = kube_paths.SAFE_SECRETS.within(namespace)
-        wanted = [name.partition("/")[2] for name in names if name.startswith(f"{namespace}/")]
-        with contextlib.suppress(ForbiddenError):
-            # One request either way: several are listed, and a single one is read by name.
-            resources: Iterable[dict[str, Any] | None]
-            if len(wanted) > 1:
-                resources = session.items(path)
-            else:
-                only_path = kube_paths.below(path, wanted[0])
-                resources = [session.get(only_path)]
-            for resource in resources:
-                if not resource:
-                    continue
-                name = f"{namespace}/{resource['metadata']['name']}"
-                if name in names:
-                    yield name, resource
-
-
 def _injected_pods(tunnel: Tunnel, namespace: str, **query: str) -> Iterator[dict[str, Any]]:
     """Yield the injected pods of a namespace, or of all for `*`, if the user may list them."""
     path = kube_paths.PODS.matching(namespace)
     with contextlib.suppress(ForbiddenError):
         yield from tunnel.user.session.items(path, labelSelector=_INJECTED, **query)
-
-
-def _read(client: Client, name: str) -> Secret | None:
-    with Tolerating("not_found"):
-        return client.get(routes.GET_SECRET, name).data
-    return None

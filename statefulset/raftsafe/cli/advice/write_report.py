@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from raftsafe.cli.advice import cluster_notes, write_warnings
-from raftsafe.client.advice import field_notes, write_notes
 from raftsafe.client.advice import write as advised_write
+from raftsafe.client.advice import write_notes
 from raftsafe.client.advice.note import LOGINS_AT_RISK, Note
 from raftsafe.client.advice.write import Answer, Write
 from raftsafe.client.appliers import MAX_PAGES
@@ -77,7 +77,6 @@ class Report:
                     output.note(str(_with_secret_name(note, write)))
             if not write.is_dry_run:
                 removal_notes.note_patch(self._client, answer, write.removed, canary=write.has_canary)
-                self._warn_of_regenerated(write, answer)
             if write.concerns_applier(answer):
                 rotation_warnings.warn_of_logins(self._client, write.name)
         limit.report_left_out()
@@ -91,32 +90,15 @@ class Report:
             if name and self._client.get(routes.GET_SECRET, name).data.always_canary is not False:
                 output.note("warning: the store keeps `always-canary: no` only from storage level 17; repeat it then")
 
-    def _warn_of_regenerated(self, write: Write, answer: Answer) -> None:
-        if not isinstance(write.request, Declared) or not field_notes.newly_generated(write, answer):
-            return
-        with contextlib.suppress(ClientError):
-            versions = self._client.get(routes.HISTORY, write.name).data.versions
-            output.note_each(field_notes.about_regenerated(write, answer, versions))
-
     def _warn_of_cluster(self, results: Sequence[tuple[Write, Answer]]) -> None:
-        """Print the warnings about SafeSecrets, service accounts and workloads."""
+        """Print the warnings about service accounts and workloads."""
         changed = [(write, answer) for write, answer in results if advised_write.has_changed(answer)]
-        self._warn_of_reverts(changed)
-        cluster_notes.warn_of_readers(self._client, {write.name: write.grants or () for write, _ in changed})
         cluster_notes.warn_of_accounts(self._client, {write.name: write.added_grants for write, _ in changed})
         missed = [write for write, answer in changed if write.may_be_missed(answer)]
         self._users.warn(
             {write.name: bool(write.attributes.applier) for write in missed},
             is_rotation=any(write.sets_rotation for write in missed),
         )
-
-    def _warn_of_reverts(self, changed: Sequence[tuple[Write, Answer]]) -> None:
-        """Say which of these changes a SafeSecret will revert. A dry run leaves nothing to revert."""
-        written = [write for write, _ in changed if not write.is_dry_run]
-        if written:
-            names = [write.name for write in written]
-            wrote_fields = any(write.writes_fields for write in written)
-            cluster_notes.warn_of_reverts(self._client, names, wrote_fields=wrote_fields)
 
 
 class _NoteLimit:
@@ -148,8 +130,12 @@ def _with_secret_name(note: Note, write: Write) -> Note:
     return note
 
 
-def writes_of(client: Client, secrets: Sequence[Declared], *, is_dry_run: bool) -> list[Write]:
-    """Return the writes of a file, each with the stored secret if that can be read."""
+def writes_of(secrets: Sequence[Declared], stored: Mapping[str, Secret | None], *, is_dry_run: bool) -> list[Write]:
+    return [Write(each.name, each, stored.get(each.name), each.patterns, is_dry_run=is_dry_run) for each in secrets]
+
+
+def read_stored(client: Client, secrets: Sequence[Declared]) -> dict[str, Secret | None]:
+    """Return the stored secrets of a file by name, with None for one that is known to be new, and without the rest."""
     by_namespace: dict[str, set[str]] = defaultdict(set)
     for secret in secrets:
         by_namespace[secret.name.partition("/")[0]].add(secret.name)
@@ -162,9 +148,9 @@ def writes_of(client: Client, secrets: Sequence[Declared], *, is_dry_run: bool) 
         names = by_namespace.pop(namespace, set())  # so each namespace is listed at most once
         if len(names) > _FEW_SECRETS and secret.name not in stored:
             stored |= _list(client, namespace, names)
-        if secret.name not in stored:
-            stored[secret.name] = write_warnings.read_for_put(client, secret.name)
-    return [Write(each.name, each, stored.get(each.name), each.patterns, is_dry_run=is_dry_run) for each in secrets]
+        if secret.name not in stored and (found := write_warnings.read_for_put(client, secret.name)):
+            stored[secret.name] = found
+    return stored
 
 
 def _list(client: Client, namespace: str, names: set[str]) -> dict[str, Secret | None]:

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from raftsafe.cli import answers, options, parsing, printing
-from raftsafe.cli.advice import cluster_notes
 from raftsafe.client.errors import DONE, REFUSED, ClientError, usage
 from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers_changes import Written
@@ -58,7 +57,6 @@ def _change_each(
                 lost.append(loss)
                 if loss.warning:
                     output.note(loss.warning)
-                cluster_notes.warn_of_reverts(client, [name])
                 answers.show(answer, as_json, describe(answer))
             except output.OutputLostError as error:  # `| head` must not decide which secrets are changed
                 output_error = error
@@ -156,9 +154,7 @@ def undelete(names: Sequence[str], as_json: bool, timeout: float) -> int:
     """Restore deleted secrets. Workloads with a grant receive them again."""
 
     def send(client: Client, name: str) -> Written:
-        answer = client.send(routes.UNDELETE, name)
-        cluster_notes.warn_of_restored_readers(client, name)
-        return answer
+        return client.send(routes.UNDELETE, name)
 
     return _change_each(
         names,

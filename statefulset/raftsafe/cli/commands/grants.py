@@ -13,7 +13,6 @@ from raftsafe.model import shell
 from raftsafe.model.api import queries, requests, routes
 from raftsafe.model.grants import matching
 from raftsafe.terminal import output
-lazy from raftsafe.client import verdicts
 
 workloads_argument = click.argument(
     "workloads", type=arguments.WORKLOAD, nargs=-1, required=True, metavar="NAMESPACE/SERVICEACCOUNT..."
@@ -34,8 +33,6 @@ def grant(name: str, workloads: tuple[str, ...], as_json: bool, timeout: float) 
     unique_workloads = tuple(dict.fromkeys(workloads))
     with options.client(timeout) as client:
         answer = client.send(routes.GRANTS, name, requests.Grants(add=unique_workloads))
-        cluster_notes.warn_of_reverts(client, [name])
-        cluster_notes.warn_of_readers(client, {name: unique_workloads})
         cluster_notes.warn_of_accounts(client, {name: unique_workloads})
         rotation_warnings.warn_of_logins(client, name, unique_workloads)
     answers.show(answer, as_json, f"{name} is granted to {', '.join(unique_workloads)}")
@@ -54,13 +51,12 @@ def revoke(name: str, workloads: tuple[str, ...], as_json: bool, timeout: float)
     kept the file from a lost store loses it in either case.
 
     A workload may remember the value. If it must not use it any more, put a new value too. If a SafeSecret declares
-    the grant, remove it from that manifest first, or it returns within five minutes.
+    the grant, remove it from that manifest instead.
     """
     unique_workloads = tuple(dict.fromkeys(workloads))
     with options.client(timeout) as client:
         before = answers.read_before_change(client, name)
         answer = client.send(routes.GRANTS, name, requests.Grants(remove=unique_workloads))
-        cluster_notes.warn_of_reverts(client, [name])
     outcome = classify_revocation(unique_workloads, before.grants, answer.grants)
     # The workloads that still get the secret through another grant, such as a wildcard.
     still = [{"workload": workload, "grant": grant} for workload, grant in outcome.still]
@@ -147,7 +143,7 @@ def explain(workload: str, name: str | None, namespace: str | None, local: bool,
         raise click.UsageError("--namespace cannot be combined with SECRET")
     query = queries.ExplainQuery(secret=name, namespace=namespace or "", consistency=options.consistency(local))
     with options.client(timeout) as client:
-        answer = verdicts.ask(client, workload, query)
+        answer = client.get(routes.EXPLAIN, workload, query)
         if not as_json:
             cluster_notes.note_not_requested(client, workload, answer.data.verdicts)
     if as_json:

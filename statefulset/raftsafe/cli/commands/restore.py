@@ -16,7 +16,6 @@ import click
 from msgspec import UNSET, structs
 
 from raftsafe.cli import arguments, backup_file, options, parsing
-from raftsafe.cli.advice import cluster_notes
 from raftsafe.client import attributes
 from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import REFUSED, ClientError, old_store
@@ -106,7 +105,6 @@ def restore(
             result = _execute_plan(client, backup, query, result)
             # The store has changed, so lost output must not fail the command.
             options.Changes.record()
-            cluster_notes.warn_of_restore(client, result)
             if not needs_plan:
                 show_notes(result)
                 _warn_of_shared(result)

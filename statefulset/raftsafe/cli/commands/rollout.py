@@ -22,7 +22,6 @@ import click
 from click.core import ParameterSource
 
 from raftsafe.cli import answers, effects, options, parsing, prose
-from raftsafe.cli.advice import cluster_notes
 from raftsafe.client import canaries
 from raftsafe.client.errors import CREDENTIALS_REFUSED, REFUSED, UNAVAILABLE, ClientError, usage
 from raftsafe.model import shell
@@ -287,7 +286,6 @@ def promote(name: str, if_version: int | None, as_json: bool, timeout: float) ->
     with options.client(timeout) as client:
         failing = _failing_first_pods(client, name)
         answer = client.send(routes.PATCH_SECRET, name, requests.Patch(promote=True, if_version=if_version))
-        cluster_notes.warn_of_reverts(client, [name], wrote_fields=True)
     when = "after the applier" if answer.in_progress and answer.in_progress.applier == "waiting" else "now"
     answers.show(answer, as_json, f"{name} version {answer.version} is promoted: all pods get it {when}")
     for pod in failing[:MAX_NAMES_SHOWN]:

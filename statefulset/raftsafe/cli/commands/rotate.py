@@ -84,7 +84,6 @@ def rotate(name: str, force: bool, now: bool, as_json: bool, timeout: float) -> 
         raise usage("--force and --now cannot be combined", "--now does not wait for any pod")
     with options.client(timeout) as client:
         answer = client.send(routes.ROTATE, name, requests.Rotate(force=force, now=now))
-        cluster_notes.warn_of_reverts(client, [name])
         secret = _read_after_rotation(client, name)
         with following.then_follow(client, [answer]):
             _report(name, answer, secret, force=force, now=now, as_json=as_json)

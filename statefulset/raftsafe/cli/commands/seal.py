@@ -42,9 +42,13 @@ def manifest(
     deletionPolicy. Without one, the manifest has none, so that as a patch it keeps that of its base.
     """
     namespace, _, short_name = name.partition("/")
+    # Kustomize and Helm do not rewrite a namespace in the spec, so it would follow the manifest to other environments.
+    own_prefix = f"{namespace}/"
+    if isinstance(change.applier, str):
+        change = replace(change, applier=change.applier.removeprefix(own_prefix))
     spec: dict[str, Any] = {"sealed": sealed} if sealed else {}
     if grants:
-        spec["grants"] = list(dict.fromkeys(grants))
+        spec["grants"] = list(dict.fromkeys(grant.removeprefix(own_prefix) for grant in grants))
     if canary:
         spec["canary"] = True
     if pause:
@@ -61,7 +65,7 @@ def manifest(
 
 
 class _Grant(arguments.Workload):
-    """A grant that may omit its namespace. It is written as given."""
+    """A grant that may omit its namespace."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
         super().convert(accounts.qualified(str(value), _ANY_NAMESPACE), param, ctx)
@@ -102,8 +106,8 @@ def _check_applier(_ctx: click.Context, _param: click.Parameter, text: str | Non
 @click.option(
     "--deletion-policy",
     type=click.Choice(DELETION_POLICIES),
-    help="What happens to the secret in the store when the manifest is deleted. Use Retain if the store already has "
-    "the secret. Default: the manifest omits it, which means Delete.",
+    help="With Delete, removing the SafeSecret deletes a secret that it has created and that no workload uses. "
+    "Default: the manifest omits it, which means Retain.",
 )
 @click.option(
     "--sealing-key",
@@ -173,11 +177,6 @@ def seal_(
     output.say(manifest_text)
     for field, value in values.values_to_show.items():
         output.note_verbatim(f"{field}={value}")
-    if not deletion_policy:
-        output.note(
-            f"note: removing this SafeSecret, as a rollback can, deletes {name}; if the store already has that secret, "
-            "add --deletion-policy Retain"
-        )
     if len(manifest_text) > MAX_ANNOTATIONS_BYTES - 1024:
         output.note("this is too large for a plain `kubectl apply`: use `kubectl apply --server-side`")
 

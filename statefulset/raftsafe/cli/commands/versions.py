@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from raftsafe.cli import answers, effects, history_columns, options, parsing, printing, prose
-from raftsafe.cli.advice import cluster_notes
 from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import REFUSED, ClientError
 from raftsafe.model.api import queries, requests, routes, way_back
@@ -322,9 +321,6 @@ def rollback(
             if with_grants:
                 _explain_with_grants_error(error, name, to, replaced_by_restore)
             raise
-        cluster_notes.warn_of_reverts(client, [name], wrote_fields=True)
-        if with_grants:
-            cluster_notes.warn_of_restored_readers(client, name)
     if answer.pruned:
         answers.note_pruned(name)
     restored_parts = "fields, grants and window" if with_grants else "fields"

@@ -8,7 +8,6 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from raftsafe.cli import answers, batches
-from raftsafe.cli.advice import cluster_notes
 from raftsafe.cli.doctor.moves import references
 from raftsafe.cli.input import declaration, kubernetes
 from raftsafe.cli.moves.release import Release
@@ -150,7 +149,6 @@ class Copies:
         elif added:
             self._client.send(routes.GRANTS, self.name, requests.Grants(add=added))
             output.say(f"granted {self.name} to {', '.join(added)}")
-            cluster_notes.warn_of_reverts(self._client, [self.name])
 
     def other_writer(self, release: Release) -> str:
         """Name what writes the Kubernetes Secret, other than the release's own template for it. Empty if nothing."""

@@ -8,7 +8,7 @@ from typing import Final
 
 from raftsafe.client.errors import REFUSED, UNAVAILABLE, ClientError
 from raftsafe.client.http import Client
-from raftsafe.control.controller.safesecrets import ownership, reconcile
+from raftsafe.control.controller.safesecrets import hooks, reconcile
 from raftsafe.control.controller.safesecrets.reconcile import Resource
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.model.api import routes
@@ -82,11 +82,11 @@ def reverted_canary(client: Client, name: str) -> Canary | None:
 
 
 def note_warnings(client: Client, name: str) -> None:
-    """Print how the next deployment could lose the secret or its value. Nobody reads the Events of a green pipeline."""
+    """Print what is wrong with a SafeSecret that is a hook. Nobody reads the Events of a green pipeline."""
     resource = _read_if_possible(client, name)
     if resource is None:
         return
-    for warning in ownership.warnings(resource).values():
+    for warning in hooks.warnings(resource).values():
         output.note(f"warning: SafeSecret {name}: {warning}")
 
 

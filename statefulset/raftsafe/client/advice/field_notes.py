@@ -11,7 +11,7 @@ from raftsafe.client.advice import input_notes, unread_fields
 from raftsafe.client.advice.note import FIELDS_CHANGED, SUSPICIOUS_VALUE, Note
 from raftsafe.client.advice.write import Answer, Write, awaits_release
 from raftsafe.model import shell
-from raftsafe.model.api.answers import Secret, Version
+from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_consumers import Consumers
 from raftsafe.model.field_changes import FieldChanges
 from raftsafe.sidecar.wire import names
@@ -207,29 +207,3 @@ def about_kept_values(write: Write, answer: Answer) -> Iterator[Note]:
     if kept:
         text = f"`generate` keeps the stored value of {', '.join(kept)} until a rotation"
         yield Note("ValueKept", f"{text}; to replace it now: safe rotate {write.name}", level="note")
-
-
-def newly_generated(write: Write, answer: Answer) -> set[str]:
-    """Return the fields that an existing secret lacked, and for which the store has therefore generated a value."""
-    if not write.old_sizes or answer.undone or answer.nothing_to_try:
-        return set()
-    return write.request.patterns.keys() - write.old_sizes.keys()
-
-
-def about_regenerated(write: Write, answer: Answer, versions: Sequence[Version]) -> Iterator[Note]:
-    """Warn if a generated field returns with another value, as when its removal is reverted.
-
-    `versions` is the secret's history, newest first.
-    """
-    fields = newly_generated(write, answer)
-    cancels_canary = answer.in_progress and answer.in_progress.canary == "cancelled"
-    for old in versions:
-        if old.version >= answer.version or old.mark in ("undone", "superseded"):
-            continue
-        returned = fields & {field.name for field in old.fields}
-        fields -= returned
-        # A write that cancels a canary takes the generated values from the version before that.
-        is_kept = cancels_canary and old.version == _version_to_restore(write, answer)
-        if returned and not is_kept:
-            text = f"the generated value of {', '.join(sorted(returned))} is new, because the field had been removed"
-            yield Note("Regenerated", f"{text}; to restore the old one: safe rollback {write.name} --to {old.version}")

@@ -11,7 +11,7 @@ def test_store_decrypts_a_sealed_manifest(safe, server) -> None:
     document = yaml.safe_load(done.text)
     assert document["metadata"] == {"name": "db", "namespace": "payments"}
     spec = document["spec"]
-    assert spec["grants"] == ["payments/api"]
+    assert spec["grants"] == ["api"]
     assert str(spec["expires"]).startswith("2031-01-01")
     opened = server.node.sealing.open("payments/db", "value", spec["sealed"]["value"])
     assert opened == b"s3cret" and b"s3cret" not in done.out
@@ -60,10 +60,20 @@ def test_a_pause_is_written_only_with_a_canary(safe) -> None:
     assert safe("seal", "a/b", "--pause", stdin=b"v").code == 2
 
 
-def test_service_accounts_are_written_as_given(safe) -> None:
-    done = safe("seal", "a/b", "--for=web", "--for=a/job", "--for=*", "--applier=web", stdin=b"v")
+def test_service_accounts_of_the_own_namespace_are_written_without_it(safe) -> None:
+    done = safe(
+        "seal",
+        "a/b",
+        "--for=web",
+        "--for=a/job",
+        "--for=a/web",
+        "--for=a/*",
+        "--for=ab/x",
+        "--applier=a/web",
+        stdin=b"v",
+    )
     spec = yaml.safe_load(done.text)["spec"]
-    assert spec["grants"] == ["web", "a/job", "*"]
+    assert spec["grants"] == ["web", "job", "*", "ab/x"]
     assert spec["applier"] == "web"
     assert "applier:" not in safe("seal", "a/b", "--applier=never", stdin=b"v").text
     for option in ("--for=", "--for=/web", "--for=Web", "--applier=*", "--applier="):
@@ -74,8 +84,6 @@ def test_deletion_policy_is_written_only_if_it_is_given(safe) -> None:
     """As a patch, the manifest would otherwise replace the policy of its base."""
     plain = safe("seal", "a/b", stdin=b"v")
     assert "deletionPolicy" not in plain.text
-    assert "--deletion-policy Retain" in plain.error
     for policy in ("Delete", "Retain"):
         chosen = safe("seal", "a/b", "--deletion-policy", policy, stdin=b"v")
         assert yaml.safe_load(chosen.text)["spec"]["deletionPolicy"] == policy
-        assert "--deletion-policy" not in chosen.error

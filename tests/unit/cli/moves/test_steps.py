@@ -168,7 +168,6 @@ def test_missing_secret_is_left_to_a_safesecret_in_the_chart(move, api, safe, se
     api.cluster.delete(("", "secrets", "shop", "db"))
     if is_declared:
         (tmp_path / "db.template").write_text(DECLARED)
-        assert "set `deletionPolicy: Retain`" in " ".join(move().text.split())
     assert safe(removal, "shop/db", *(["--yes"] if removal == "purge" else [])).code == 0
 
     result = move()

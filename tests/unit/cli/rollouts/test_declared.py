@@ -143,14 +143,15 @@ def test_undo_fails_a_pipeline_until_the_file_is_reverted(safe, api, command):
     assert "unchanged" in apply("right").text
 
 
-@pytest.mark.parametrize("policy", ["Delete", "Retain"])
-def test_pipeline_is_told_of_a_takeover(safe, api, policy):
+@pytest.mark.parametrize("annotations", [{}, {"helm.sh/hook": "pre-upgrade,pre-rollback"}])
+def test_pipeline_is_told_of_a_hook(safe, api, annotations):
     safe("put", "shop/db", stdin=b"1")
-    resource = api.cluster.put(*KEY[:2], manifest("shop/db", {"value": "safe1.AAAA"}, (), KEPT, policy))
-    api.cluster.patch(KEY, {"status": reconcile.applied_status(resource, 1, NOW) | {"adoptedVersion": 1}}, "status")
+    resource = api.cluster.put(*KEY[:2], manifest("shop/db", {"value": "safe1.AAAA"}, (), KEPT, ""))
+    api.cluster.patch(KEY, {"metadata": {"annotations": annotations}})
+    api.cluster.patch(KEY, {"status": reconcile.applied_status(resource, 1, NOW)}, "status")
     done = rollout(safe, ("status", "--wait"))
     assert done.code == 0
-    assert ("deletionPolicy: Retain" in done.error) == (policy == "Delete")
+    assert ("ordinary resource" in done.error) == bool(annotations)
 
 
 @each_command

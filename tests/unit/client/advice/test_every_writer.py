@@ -162,12 +162,6 @@ CASES = {
     "placeholder": Case("is a placeholder", password("${PASSWORD}"), cannot=SEALED),
     "SOPS": Case("encrypted by SOPS", password("ENC[AES256_GCM,data:eA==,iv:eA==,tag:eA==,type:str]"), cannot=SEALED),
     "kept value": Case("to replace it now: safe rotate shop/db", rotating(), cannot=ONLY_DECLARED),
-    "returning field": Case(
-        "to restore the old one: safe rollback shop/db --to 1",
-        rotating(),
-        command("patch", "--remove", "password"),
-        cannot=ONLY_DECLARED,
-    ),
     "manifest": Case("is a whole secret", password("apiVersion: v1\nkind: Secret\n"), cannot=SEALED),
     "broken JSON": Case("JSON", password('{"a": 1'), command("patch", "--field", "password", stdin='{"a": 1}')),
     "removed field": Case("replaces all fields, so user was removed", Change({"password": "second"}), cannot=KEEPS),

@@ -1,4 +1,7 @@
-"""Describes the changes to a stored secret that its SafeSecret reverts, for Events and for `safe`. Pure."""
+"""Describes the changes to a stored secret that its SafeSecret has reverted. Pure.
+
+The store refuses most such changes, but not a restore, or one that it accepts while the API server is down.
+"""
 
 from typing import Final
 
@@ -16,22 +19,6 @@ def event_message(resource: Resource, stored: Secret | None, has_new_version: bo
         return ""
     changes = _describe(resource, stored, has_new_version)
     return changes and f"reverted {changes}; to make a change last, make it in this SafeSecret's manifest"
-
-
-def forecast(resource: Resource, stored: Secret | None, wrote_fields: bool) -> str:
-    """Say what the SafeSecret will revert, or return "". A value that is written to a generated field stays."""
-    if reconcile.is_being_deleted(resource):
-        return ""
-    try:
-        declared = reconcile.declared_secret(resource)
-    except reconcile.InvalidSpec:
-        return ""
-    fields = {field.name for field in stored.fields} if stored else set()
-    is_generated = not declared.sealed and fields == {*declared.patterns, *declared.companions}
-    changes = _describe(resource, stored, wrote_fields and not is_generated)
-    when = "once its canary passes or its spec changes" if reconcile.on_trial(resource) else "within five minutes"
-    name = reconcile.name_of(resource)
-    return changes and f"the SafeSecret {name} will revert {changes} {when}; make the change in its manifest"
 
 
 def _describe(resource: Resource, stored: Secret | None, with_fields: bool) -> str:

@@ -23,8 +23,7 @@ from msgspec import UNSET, structs
 
 from raftsafe.client import accounts, appliers, attributes, rotations
 from raftsafe.client.advice import input_notes, note, setting_notes
-from raftsafe.control.controller.safesecrets import always_canary, ownership
-from raftsafe.control.controller.safesecrets.ownership import ADOPTED_VERSION, REPLACED_VERSION, VERSION_BEFORE
+from raftsafe.control.controller.safesecrets import always_canary, hooks, ownership
 from raftsafe.model import durations, patterns
 from raftsafe.model.api.answers import Secret, Version
 from raftsafe.model.api.requests import Declared
@@ -59,8 +58,6 @@ STALLED: Final = "Stalled"
 """The type of the condition that stalled.py adds to a final failure."""
 MAX_MESSAGE_CHARS: Final = 1024
 """The length of a condition's message. The API allows 32768, but the message is read in a terminal."""
-_UNREVERTED_SECONDS: Final = 900
-"""A deletion that has outlived three resyncs was not made while its resource existed."""
 
 Resource = Mapping[str, Any]
 Marks = Mapping[int, str] | None
@@ -87,7 +84,7 @@ class Apply:
 
 @dataclass(frozen=True, slots=True)
 class Delete:
-    """Soft-delete the secret. `safe undelete` can restore it."""
+    """Soft-delete the secret, unless it is in use. `safe undelete` can restore it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,14 +123,15 @@ def has_finalizer(resource: Resource) -> bool:
 def decide_finalizer(resource: Resource) -> AddFinalizer | RemoveFinalizer | None:
     """Return the change of the finalizer that does not depend on the store, and so works even if that is down.
 
-    The policy Retain has no finalizer, because a tool could apply the next spec to the object that it still holds.
+    A resource that leaves its secret has no finalizer, because a tool could apply the next spec to it while it is
+    being deleted.
     """
     if is_being_deleted(resource):
         # Kubernetes accepts no new finalizer on an object that is being deleted.
         if has_finalizer(resource) and ownership.leaves_secret(resource):
             return RemoveFinalizer()
         return None
-    needs_finalizer = not ownership.is_retained(resource)
+    needs_finalizer = ownership.needs_finalizer(resource)
     if needs_finalizer and not has_finalizer(resource):
         return AddFinalizer()
     if has_finalizer(resource) and not needs_finalizer:
@@ -141,13 +139,8 @@ def decide_finalizer(resource: Resource) -> AddFinalizer | RemoveFinalizer | Non
     return None
 
 
-def decide(
-    resource: Resource, stored: Secret | None, marks: Marks = None, matches_spec: bool = True, now_ms: int = 0
-) -> Action | None:
-    """Return the next action, or None if there is nothing to do. Raises InvalidSpec.
-
-    `matches_spec` is whether the stored values can be the spec's. Only a deletion during the first write depends on it.
-    """
+def decide(resource: Resource, stored: Secret | None, marks: Marks = None, now_ms: int = 0) -> Action | None:
+    """Return the next action, or None if there is nothing to do. Raises InvalidSpec."""
     action = decide_finalizer(resource)
     if action:
         return action
@@ -156,8 +149,6 @@ def decide(
             return None
         if stored is None or stored.deleted:
             return RemoveFinalizer()
-        if not ownership.has_first_write_settled(resource, stored, matches_spec):
-            return RemoveFinalizer()  # the secret may be somebody else's
         return Delete()
     # Nothing is written while the resource's version is on trial. trial.py follows its canary.
     if on_trial(resource):
@@ -231,17 +222,6 @@ def current_condition(resource: Resource) -> Mapping[str, Any]:
 def is_stored(resource: Resource) -> bool:
     """Return whether the status says that this generation of the spec is in the store."""
     return current_condition(resource).get("reason") in (STORED, REFUSED)
-
-
-def needs_undelete(resource: Resource, stored: Secret | None, now: str) -> bool:
-    """Return whether a restore of etcd has brought back a resource whose generated values only the store knows.
-
-    The store does not record who deleted a secret. But `safe delete`, which asks for new values, is reverted within
-    five minutes, so a much older deletion happened while the resource was gone.
-    """
-    if stored is None or not stored.deleted or not resource["spec"].get("generate") or not is_stored(resource):
-        return False
-    return datetime.fromisoformat(now).timestamp() - stored.updated_ms / 1000 > _UNREVERTED_SECONDS
 
 
 def _is_in_sync(resource: Resource, stored: Secret | None, body: Declared) -> bool:
@@ -339,9 +319,6 @@ def applied_status(resource: Resource, version: int, now: str, stored: Secret | 
     recorded = {"version": version, "sealedHash": sealed_hash(resource)}
     recorded |= always_canary.accepted_note(resource["spec"])
     previous = resource.get("status") or {}
-    # The advice about the first write applies only until the next version.
-    if previous.get("version", version) != version:
-        resource = {**resource, "status": ownership.without(previous, REPLACED_VERSION, ADOPTED_VERSION)}
     # The apply created no version, and the existing one is still on trial from an earlier generation of the spec, or
     # from an earlier resource of this name.
     tried_by_earlier_spec = previous.get(TRIED_GENERATION) and previous.get("version") == version
@@ -371,7 +348,6 @@ def stored_status(
     )
     message += "".join(f"; warning: {warning}" for warning in (*warnings(resource, now).values(), *gaps))
     status = with_ready_condition(resource, True, STORED, message, now)
-    status = ownership.without(status, VERSION_BEFORE)  # from now on, the resource manages the secret
     return status | {TRIED_GENERATION: 0} if TRIED_GENERATION in status else status
 
 
@@ -393,7 +369,7 @@ def warnings(resource: Resource, now: str) -> dict[str, str]:
     now_ms = round(datetime.fromisoformat(now).timestamp() * 1000)
     conflicts = setting_notes.about_conflicts(name_of(resource), declared, None, now_ms)
     notes = [*input_notes.about_patterns(declared.patterns), *conflicts]
-    return note.by_reason(notes) | ownership.warnings(resource)
+    return note.by_reason(notes) | hooks.warnings(resource)
 
 
 def with_rotation(resource: Resource, status: Mapping[str, Any], stored: Secret | None) -> dict[str, Any]:
@@ -437,19 +413,12 @@ def camel_case(code: str) -> str:
 def waiting_status(resource: Resource, now: str) -> dict[str, Any]:
     """Return the status of a spec that the store takes only after the canary of a rotation. Nothing has failed."""
     message = "the spec is written when the canary of the secret's rotation has ended"
-    return _as_unwritten(resource, with_ready_condition(resource, None, WAITS, message, now))
+    return with_ready_condition(resource, None, WAITS, message, now)
 
 
 def failed_status(resource: Resource, reason: str, message: str, now: str) -> dict[str, Any]:
     """Return the status after the spec was rejected. It keeps the last applied version, which remains in effect."""
-    return _as_unwritten(resource, with_ready_condition(resource, False, reason, message, now))
-
-
-def _as_unwritten(resource: Resource, status: dict[str, Any]) -> dict[str, Any]:
-    if ownership.has_written(resource) or is_being_deleted(resource):
-        return status
-    # The first write was refused, so deleting the resource must leave the secret alone.
-    return ownership.without(status, VERSION_BEFORE, REPLACED_VERSION, ADOPTED_VERSION)
+    return with_ready_condition(resource, False, reason, message, now)
 
 
 def delivered_status(resource: Resource, current: int, total: int) -> dict[str, Any] | None:

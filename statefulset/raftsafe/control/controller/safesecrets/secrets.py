@@ -20,6 +20,7 @@ from raftsafe.control.controller.safesecrets import (
     always_canary,
     applier_condition,
     drift,
+    hooks,
     ownership,
     reconcile,
     spec_events,
@@ -49,6 +50,7 @@ from raftsafe.kube.api import Api, utc_now
 from raftsafe.kube.errors import ForbiddenError
 from raftsafe.kube.objects import write_event
 from raftsafe.kube.pod_summary import pick
+from raftsafe.model import shell
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Canary, CanaryVerdict, Secret, Version
 from raftsafe.model.errors import LEVEL_TOO_LOW
@@ -64,12 +66,6 @@ log = logging.getLogger("safe-control")
 SAFE_SECRETS_PATH: Final = kube_paths.SAFE_SECRETS.everywhere()
 MAX_STEPS: Final = 6
 """Enough for the finalizer, the apply, the status and one repetition. More means that two writers undo each other."""
-_ANNOUNCEMENTS: Final = (
-    reconcile.PENDING_CANARY,
-    ownership.VERSION_BEFORE,
-    ownership.REPLACED_VERSION,
-    ownership.ADOPTED_VERSION,
-)
 POLL_SECONDS: Final = 5.0
 """The delay before the next reconciliation while a rollout is in progress or the store is unavailable."""
 BLOCKED_RETRY_SECONDS: Final = 30.0
@@ -126,14 +122,11 @@ class SecretReconciler:
                     continue
                 marks = {version.version: version.mark for version in history} or None
                 now_ms = pod_status.ms(self._now())
-                action = reconcile.decide(resource, stored, marks, self._may_have_written(resource), now_ms)
+                action = reconcile.decide(resource, stored, marks, now_ms)
                 if action is None:
                     return self._report(resource, stored, history, marks)
-                if isinstance(action, Apply) and trial.still_waits(resource, stored):
+                if not self._carry_out(resource, action, stored):
                     return POLL_SECONDS
-                if isinstance(action, Apply) and not self._announce(resource, action.body, stored):
-                    continue  # the resource is gone
-                self._carry_out(resource, action, stored)
             except InvalidSpec as error:
                 status = reconcile.failed_status(resource, "Invalid", str(error), self._now())
                 self._write_status(resource, stalled.updated(status, is_final=True))
@@ -148,11 +141,10 @@ class SecretReconciler:
         return POLL_SECONDS
 
     def _announce(self, resource: MutableDocument, body: requests.Declared, stored: Secret | None) -> bool:
-        """Record a first write or a canary in advance, so that its outcome can be found after a crash. Return whether
-        the resource still exists.
+        """Record a canary in advance, so that its outcome can be found after a crash. Return whether the resource still
+        exists.
         """
         status = reconcile.pending_status(resource, body, stored) or resource.get("status") or {}
-        status = status | ownership.first_write_notes(resource, stored)
         was_refused = reconcile.current_condition(resource).get("status") == "False"
         if was_refused and status != resource.get("status"):
             # This dry run raises if the store still refuses the spec. Announcing and withdrawing the write would change
@@ -160,65 +152,67 @@ class SecretReconciler:
             self._store.predict(body)
         return self._write_status(resource, status)
 
-    def _may_have_written(self, resource: MutableDocument) -> bool:
-        """Return False if the resource is deleted during its first write, and the store does not have its spec."""
-        if not reconcile.is_being_deleted(resource) or ownership.version_before(resource) is None:
-            return True
-        try:
-            return self._store.predict(reconcile.declared_secret(resource)) in ("unchanged", "unknown")
-        except InvalidSpec:
-            return False
-        except ClientError as error:
-            if error.exit_code == UNAVAILABLE or error.is_token_refused or error.code == "forbidden":
-                raise  # this says nothing about the spec
-            return False  # the store refuses the spec
-
-    def _carry_out(self, resource: MutableDocument, action: Action, stored: Secret | None) -> None:
-        """Carry out one action. After an apply, also record the status and an Event for each warning."""
-        name = reconcile.name_of(resource)
-        finalizers = list(resource["metadata"].get("finalizers") or ())
+    def _carry_out(self, resource: MutableDocument, action: Action, stored: Secret | None) -> bool:
+        """Carry out one action. Return False if it has to wait."""
         match action:
             case AddFinalizer():
-                self._set_finalizers(resource, [*finalizers, FINALIZER])
+                self._set_finalizer(resource, is_wanted=True)
             case RemoveFinalizer():
-                self._set_finalizers(resource, [finalizer for finalizer in finalizers if finalizer != FINALIZER])
+                self._set_finalizer(resource, is_wanted=False)
             case Delete():
-                self._store.send(routes.DELETE_SECRET, name)
-                log.info("%s deleted in the store, because its SafeSecret is being deleted", name)
+                assert stored is not None
+                return self._delete_if_unused(resource, stored)
             case RecordFailedCanary(version):
                 self._write_status(resource, reconcile.applied_status(resource, version, self._now(), stored))
             case Apply(body):
-                self._store.check_patterns(body)
-                write = Write(name, body, stored, body.patterns, is_safesecret=True)
-                self._warn_of_write(resource, self._write_events.before(write))
-                if reconcile.needs_undelete(resource, stored, self._now()):
-                    self._undelete(name)
-                answer = self._store.send(routes.APPLY, body=requests.Apply(secrets=(body,))).secrets[0]
-                version = answer.version
-                if reverted := drift.event_message(resource, stored, has_new_version=answer.result == "updated"):
-                    self._warn(resource["metadata"], "Reverted", reverted)
-                self._warn_of_write(resource, self._write_events.after(write, answer, self._now()))
-                self._write_status(resource, reconcile.applied_status(resource, version, self._now(), stored))
-                log.info("%s is at version %d in the store", name, version)
-                self._warn_of_write(resource, ownership.warnings(resource))
-                self._warn_of_write(resource, self._write_events.about_history(write, answer))
-                self._warn_of_write(resource, self._write_events.about_pods(write, answer))
+                if trial.still_waits(resource, stored):
+                    return False
+                if self._announce(resource, body, stored):
+                    self._apply(resource, body, stored)
+        return True
 
-    def _undelete(self, name: str) -> None:
-        """Bring the secret's values back, unless they have not passed their canary, or somebody else was faster."""
-        try:
-            self._store.send(routes.UNDELETE, name)
-        except ClientError as error:
-            if error.code not in ("conflict", "not_found"):
-                raise
-            log.info("%s is not undeleted: %s", name, error.message)
+    def _apply(self, resource: MutableDocument, body: requests.Declared, stored: Secret | None) -> None:
+        """Write the spec to the store, and record the status and an Event for each warning."""
+        name = body.name
+        self._store.check_patterns(body)
+        write = Write(name, body, stored, body.patterns, is_safesecret=True)
+        self._warn_of_write(resource, self._write_events.before(write))
+        answer = self._store.send(routes.APPLY, body=requests.Apply(secrets=(body,))).secrets[0]
+        if reverted := drift.event_message(resource, stored, has_new_version=answer.result == "updated"):
+            self._warn(resource["metadata"], "Reverted", reverted)
+        self._warn_of_write(resource, self._write_events.after(write, answer, self._now()))
+        status = reconcile.applied_status(resource, answer.version, self._now(), stored)
+        # A crash before this is written loses the note, and so only keeps the secret.
+        if answer.result == "created" and not ownership.has_written(resource):
+            status[ownership.CREATED_SECRET] = True
+        self._write_status(resource, status)
+        log.info("%s is at version %d in the store", name, answer.version)
+        self._warn_of_write(resource, hooks.warnings(resource))
+        self._warn_of_write(resource, self._write_events.about_pods(write, answer))
+
+    def _delete_if_unused(self, resource: MutableDocument, stored: Secret) -> bool:
+        """Delete the secret, or let the resource go without it. Return False while its users may be leaving too."""
+        consumers = self._store.consumers(stored.name)
+        why = ownership.why_in_use(stored, consumers)
+        if not why:
+            self._store.send(routes.DELETE_SECRET, stored.name)
+            log.info("%s deleted in the store, because its SafeSecret is being deleted", stored.name)
+            return True
+        if not stored.applier and ownership.waits_for_users(resource, consumers, pod_status.ms(self._now())):
+            return False
+        text = f"the secret stays in the store, because {why}; to delete it: safe delete {shell.names(stored.name)}"
+        self._warn(resource["metadata"], "SecretKept", text)
+        self._set_finalizer(resource, is_wanted=False)
+        return True
 
     def _warn_of_write(self, resource: MutableDocument, messages: Mapping[str, str]) -> None:
         for reason in sorted(messages.keys() - write_events.expected(resource)):
             self._warn(resource["metadata"], reason, messages[reason])
 
-    def _set_finalizers(self, resource: MutableDocument, finalizers: list[str]) -> None:
-        """Set the finalizers, unless the resource has changed since it was read."""
+    def _set_finalizer(self, resource: MutableDocument, *, is_wanted: bool) -> None:
+        """Add or remove our finalizer, unless the resource has changed since it was read."""
+        others = [finalizer for finalizer in resource["metadata"].get("finalizers") or () if finalizer != FINALIZER]
+        finalizers = [*others, FINALIZER] if is_wanted else others
         metadata = {"finalizers": finalizers, "resourceVersion": resource["metadata"]["resourceVersion"]}
         self._api.patch(path_of(reconcile.name_of(resource)), {"metadata": metadata})
 
@@ -280,7 +274,7 @@ class SecretReconciler:
         reason = reconcile.camel_case(error.code) or "Refused"
         status = reconcile.failed_status(resource, reason, text, self._now())
         if is_lasting:  # the write is only delayed, so it stays announced
-            status |= pick(resource.get("status"), _ANNOUNCEMENTS)
+            status |= pick(resource.get("status"), (reconcile.PENDING_CANARY,))
         is_final = stalled.is_final_refusal(resource, error, waits_for_applier=bool(stored and stored.applying))
         self._write_status(resource, stalled.updated(status, is_final=is_final))
         if reconcile.is_being_deleted(resource):

@@ -12,15 +12,13 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Any, Final
 
-from raftsafe.client.advice import field_notes, note, unrequested, workload_notes, write_notes
+from raftsafe.client.advice import field_notes, note, workload_notes, write_notes
 from raftsafe.client.advice.note import Note
 from raftsafe.client.advice.write import Write
-from raftsafe.client.errors import ClientError
 from raftsafe.control.controller.safesecrets import reconcile
 from raftsafe.control.controller.store import Store
 from raftsafe.kube.api import Api
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
-from raftsafe.model.api import routes
 from raftsafe.model.api.answers_changes import AppliedSecret
 from raftsafe.model.api.answers_consumers import Consumers
 from raftsafe.model.kube import kube_paths
@@ -37,7 +35,6 @@ class _Pods:
 
     users: dict[str, set[str]] = dataclasses.field(default_factory=dict)
     accounts: set[str] = dataclasses.field(default_factory=set)
-    readers: set[unrequested.Reader] = dataclasses.field(default_factory=set)
 
 
 def expected(resource: reconcile.Resource) -> set[str]:
@@ -85,16 +82,6 @@ class WriteEvents:
             messages[reconcile.UNDONE] = f"the canary of version {answer.version} was undone: {answer.undone.why}"
         return messages
 
-    def about_history(self, write: Write, answer: AppliedSecret) -> dict[str, str]:
-        if not field_notes.newly_generated(write, answer):
-            return {}
-        try:
-            versions = self._store.get(routes.HISTORY, write.name).versions
-        except ClientError as error:  # the write has succeeded
-            log.warning("cannot read the history of %s for the warnings about a write: %s", write.name, error.message)
-            return {}
-        return note.by_reason(field_notes.about_regenerated(write, answer, versions))
-
     def about_pods(self, write: Write, answer: AppliedSecret) -> dict[str, str]:
         if answer.result == "unchanged" or not (write.grants or write.may_be_missed(answer)):
             return {}
@@ -103,9 +90,7 @@ class WriteEvents:
         period = int(time.monotonic() / _REUSE_SECONDS)
         pods = self._recent_pods(namespace, period)
 
-        unasked = unrequested.describe(pods.readers, {name: write.grants or ()})
-        notes = [Note("UnrequestedSecret", f"{line}; {unrequested.REMEDY}") for line in unasked]
-        notes += workload_notes.about_accounts(name, write.added_grants, {namespace: pods.accounts}, are_all=False)
+        notes = list(workload_notes.about_accounts(name, write.added_grants, {namespace: pods.accounts}, are_all=False))
         if write.may_be_missed(answer):
             users = pods.users.get(name, ())
             notes += workload_notes.about_secret_users(name, users, has_applier=bool(write.attributes.applier))
@@ -121,7 +106,6 @@ class WriteEvents:
         def pods() -> Iterator[tuple[str, dict[str, Any]]]:
             for pod in self._api.items(kube_paths.PODS.within(namespace)):
                 found.accounts.add(pod.get("spec", {}).get("serviceAccountName") or "default")
-                found.readers |= unrequested.readers([pod], self._store_namespace)
                 yield "Pod", pod
 
         try:

@@ -34,7 +34,6 @@ def said(api, kinds=("Pod", "SafeSecret")):
 
 
 def test_each_step_is_one_event_at_the_first_pod(api, leader, replica):
-    api.cluster.rights = [*api.cluster.rights, MAY_RESTART]
     _, pod = (api.cluster.put("", "pods", {"metadata": {"name": name, "namespace": "shop"}}) for name in ("a", "web"))
     events = replica()
     assert events.reconcile() and said(api) == [], "no pod has it yet"
@@ -171,18 +170,12 @@ def test_blocked_canary_is_a_warning_with_the_way_out(api, leader, replica):
 
 
 STEPS = {"reloading pod": started(way=Way.RELOAD), "first pod": started(), "restart": entry()}
-MAY_RESTART = {
-    "kind": "ClusterRoleBinding",
-    "metadata": {"name": "raftsafe-restart"},
-    "roleRef": {"kind": "ClusterRole", "name": "raftsafe-restart"},
-    "subjects": [{"kind": "ServiceAccount", "namespace": "raftsafe", "name": "safe-control"}],
-}
 
 
 @pytest.mark.parametrize(("step", "may_read"), [("reloading pod", False), ("first pod", True), ("restart", True)])
 def test_workload_gets_the_events_even_after_its_pod_is_gone(api, store, leader, replica, step, may_read):
-    if may_read:
-        api.cluster.rights = [*api.cluster.rights, MAY_RESTART]
+    if not may_read:
+        api.cluster.rights = [each for each in api.cluster.rights if each["metadata"]["name"] != "raftsafe-restart"]
     deployment = api.cluster.put("apps", "deployments", {"metadata": {"name": "web", "namespace": "shop"}})
     metadata = {
         "name": "web-1",

@@ -162,22 +162,6 @@ def test_running_canary_advises_the_deployment_and_ends_with_a_revert(team, paus
     assert team.node.value(NAME) == {"pw": b"one"}
 
 
-def test_advice_restores_a_generated_value_that_a_revert_has_replaced(team):
-    sealed = team.sealed(pw=b"one")
-    team.deploy(sealed=sealed)
-    team.deploy(sealed=sealed, generate=GENERATE)
-    original = team.node.value(NAME)
-    team.deploy(sealed=sealed)
-    assert "Regenerated" not in team.take_events()
-
-    team.deploy(sealed=sealed, generate=GENERATE)
-    assert team.node.value(NAME) != original
-    assert team.take_events()["Regenerated"].endswith(f"safe rollback {NAME} --to 2")
-    team.store.change("POST", f"{PATH}/rollback", {"to": 2})
-    team.reconcile()
-    assert team.node.value(NAME) == original
-
-
 @pytest.mark.parametrize("canary", [False, True])
 def test_revert_during_a_canary_keeps_the_generated_value(team, canary):
     old = {"sealed": team.sealed(pw=b"one"), "generate": GENERATE, "canary": canary}
@@ -186,4 +170,3 @@ def test_revert_during_a_canary_keeps_the_generated_value(team, canary):
     team.deploy(sealed=old["sealed"], canary=True)
     team.deploy(**old)
     assert team.node.value(NAME) == original
-    assert "Regenerated" not in team.take_events()

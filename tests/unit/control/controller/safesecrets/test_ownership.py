@@ -1,7 +1,6 @@
 """Deleting and recreating a SafeSecret, with a real admin API and the manifests' permissions."""
 
 import contextlib
-import re
 
 import pytest
 
@@ -10,8 +9,9 @@ from raftsafe.cli.sealing import seal
 from raftsafe.client.errors import UNAVAILABLE, ClientError
 from raftsafe.control.controller.safesecrets.reconcile import FINALIZER, ready_condition
 from raftsafe.control.controller.safesecrets.secrets import SecretReconciler
-from raftsafe.kube.api import Api
+from raftsafe.kube.api import Api, utc_now
 from raftsafe.kube.endpoint import in_cluster
+from raftsafe.model.api.answers_consumers import Consumer, Consumers
 from raftsafe.model.attributes import KEPT
 
 KEY = ("raftsafe.io", "safesecrets", "shop", "db")
@@ -21,7 +21,8 @@ GENERATE = {"key": "bytes:32"}
 class Git:
     def __init__(self, api, server, store, monkeypatch):
         self.cluster, self.node, self.store, self.monkeypatch = api.cluster, server.node, store, monkeypatch
-        self.reconciler = SecretReconciler(Api(in_cluster(*api.found)), store)
+        self.now = utc_now()
+        self.reconciler = SecretReconciler(Api(in_cluster(*api.found)), store, lambda: self.now)
 
     def declare(self, value=b"git", policy="Delete", sealed_for="shop/db", **spec):
         resource = manifest("shop/db", seal(self.node.sealing.public, sealed_for, {"pw": value}), (), KEPT, policy)
@@ -60,12 +61,11 @@ class Git:
             patched.setattr(self.store, "send", surrounded)
             yield
 
-    def crash(self, when):
-        def die():
-            raise SystemExit
+    def show_consumers(self, found):
+        async def find(_record):
+            return found
 
-        with self.around_write(**{when: die}), pytest.raises(SystemExit):
-            self.reconcile()
+        object.__setattr__(self.node.services, "find_consumers", find)
 
     def events(self):
         return {each["reason"]: each["message"] for each in self.cluster.list("", "events", "")}
@@ -77,9 +77,60 @@ def git(api, server, store, monkeypatch):
 
 
 # -- whose secret it is --
+@pytest.mark.parametrize(
+    ("exists", "policy", "is_deleted"), [(False, "Delete", True), (True, "Delete", False), (False, "", False)]
+)
+def test_only_delete_removes_a_secret_and_only_one_that_it_has_created(git, exists, policy, is_deleted):
+    if exists:
+        git.put_by_hand()
+    git.apply(b"one", policy)
+    git.apply(b"two", policy)
+    assert git.remove() == is_deleted
+
+
+@pytest.mark.slow
+def test_object_that_0_11_0_has_stored_with_delete_keeps_its_secret(git):
+    git.apply()
+    git.cluster.patch(KEY, {"status": {"createdSecret": None}}, "status")
+    git.apply(b"new")
+    assert not git.cluster.read(*KEY)["metadata"]["finalizers"] and not git.remove()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "found",
+    [
+        Consumers(consumers=(Consumer(namespace="shop", kind="CronJob", workload="nightly"),)),
+        Consumers(consumers=(Consumer(namespace="shop", pod="web-1", kind="Pod", workload="web-1", leaving=True),)),
+        Consumers(error="the API server did not list them in time"),
+    ],
+    ids=["without pods", "terminating", "unknown"],
+)
+@pytest.mark.parametrize("goes_too", [False, True])
+def test_secret_is_deleted_only_if_its_workloads_go_too(git, found, goes_too):
+    git.apply()
+    git.show_consumers(found)
+    git.cluster.delete(KEY)
+    git.now = git.cluster.read(*KEY)["metadata"]["deletionTimestamp"]
+    git.reconcile()
+    assert not git.node.store.get("shop/db").deleted
+    if goes_too:
+        git.show_consumers(Consumers())
+    git.now = "2100-01-01T00:00:00Z"
+    assert git.reconciler.reconcile("shop/db") is None
+    assert git.node.store.get("shop/db").deleted == goes_too
+    assert ("SecretKept" in git.events()) != goes_too
+
+
+@pytest.mark.slow
+def test_secret_with_an_applier_is_kept(git):
+    git.apply(applier="applier", grants=["applier"])
+    assert not git.remove()
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("mistake", [{"sealed_for": "staging/db"}, {"expires": "soon"}], ids=["refused", "invalid"])
 def test_removing_a_refused_safesecret_keeps_the_secret(git, mistake):
-    git.put_by_hand()
     assert git.apply(**mistake).startswith("Invalid")
     git.put_by_hand()
     assert not git.remove()
@@ -87,57 +138,15 @@ def test_removing_a_refused_safesecret_keeps_the_secret(git, mistake):
 
 @pytest.mark.slow
 def test_removing_a_safesecret_whose_later_spec_was_refused_deletes_the_secret(git):
-    git.put_by_hand()
     git.apply()
     assert git.apply(sealed_for="staging/db").startswith("Invalid") and git.remove()
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("exists", [False, True])
-def test_write_that_a_crash_kept_from_the_status_counts(git, exists):
-    if exists:
-        git.put_by_hand()
-    git.declare()
-    git.crash("after")
-    assert git.remove()
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("when", "spec", "is_written_meanwhile"),
-    [
-        ("before", {}, False),
-        ("before", {"value": b"longer"}, True),
-        ("after", {"sealed_for": "staging/db"}, False),
-        ("after", {"sealed_for": "staging/db"}, True),
-        ("after", {"canary": True}, False),
-    ],
-)
-def test_crash_without_a_settled_write_keeps_the_secret(git, when, spec, is_written_meanwhile):
-    git.put_by_hand()
-    git.declare(**spec)
-    git.crash(when)
-    if is_written_meanwhile:
-        git.put_by_hand()
+def test_secret_that_somebody_creates_just_before_the_first_write_is_kept(git):
+    with git.around_write(before=git.put_by_hand):
+        git.apply()
     assert not git.remove()
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("is_from_0_8_0", [False, True])
-@pytest.mark.parametrize("outcome", ["running", "undone", "replaced", "passed"])
-def test_first_value_takes_a_secret_over_only_by_passing_its_canary(git, leader, outcome, is_from_0_8_0):
-    git.put_by_hand()
-    assert git.apply(canary=True).startswith("Canary")
-    if is_from_0_8_0:
-        git.cluster.patch(KEY, {"status": {"versionBefore": None}}, "status")
-    if outcome == "passed":
-        leader.settle()
-    elif outcome != "running":
-        git.store.change("POST", "/v1/secrets/shop/db/undo")
-        assert git.reconcile().startswith("CanaryUndone")
-    if outcome == "replaced":
-        git.put_by_hand()
-    assert git.remove() == (outcome == "passed")
 
 
 @pytest.mark.slow
@@ -201,49 +210,6 @@ def test_write_is_recorded_although_the_resource_has_changed_meanwhile(git):
     with git.around_write(after=lambda: edits and git.cluster.patch(KEY, edits.pop())):
         git.apply(b"two")
     assert git.cluster.read(*KEY)["status"]["version"] == 2
-
-
-# -- Delete --
-@pytest.mark.slow
-@pytest.mark.parametrize("mishap", ["", "crash", "refusal"])
-@pytest.mark.parametrize("canary", [False, True])
-def test_new_generated_values_are_reported_with_the_command_that_restores_the_old(git, safe, canary, mishap):
-    assert "warning" not in git.apply(generate=GENERATE, canary=canary)
-    old = git.node.value("shop/db")
-    git.remove()
-    if mishap == "refusal":
-        git.apply(sealed_for="staging/db", generate=GENERATE)
-    git.declare(generate=GENERATE, canary=canary)
-    if mishap == "crash":
-        git.crash("after")
-    (command,) = re.findall(r"safe (rollback \S+ --to \d+)", git.reconcile())
-    assert git.node.value("shop/db") != old and command in git.events()["Regenerated"]
-    assert safe(*command.split()).code == 0
-    assert "warning" not in git.reconcile() and git.node.value("shop/db") == old
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("policy", "warns"), [("Delete", True), ("Retain", False)])
-def test_hook_without_retain_gets_an_event(git, policy, warns):
-    git.declare(policy=policy)
-    git.cluster.patch(KEY, {"metadata": {"annotations": {"argocd.argoproj.io/hook": "PreSync"}}})
-    git.reconcile()
-    assert ("RetainNeeded" in git.events()) == warns
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("canary", [False, True])
-@pytest.mark.parametrize(
-    ("exists", "policy", "warns"), [(True, "Delete", True), (True, "Retain", False), (False, "Delete", False)]
-)
-def test_takeover_warns_unless_the_secret_is_retained(git, exists, policy, warns, canary):
-    if exists:
-        git.put_by_hand()
-    ready = git.apply(b"own", policy, canary=canary)
-    assert ready.startswith("Stored")
-    assert ("deletionPolicy: Retain" in ready) == warns
-    assert ("RetainNeeded" in git.events()) == warns
-    assert "warning" not in git.apply(b"own", "Retain", canary=canary)
 
 
 @pytest.mark.slow

@@ -31,7 +31,7 @@ NOW = "2026-11-24T12:00:00Z"
 def resource(**spec: Any) -> dict[str, Any]:
     return {
         "metadata": {"namespace": "shop", "name": "db", "generation": 3, "finalizers": [FINALIZER]},
-        "spec": {"sealed": {"password": "safe1.AAAA"}, "grants": ["shop/web"]} | spec,
+        "spec": {"sealed": {"password": "safe1.AAAA"}, "grants": ["shop/web"], "deletionPolicy": "Delete"} | spec,
     }
 
 
@@ -42,7 +42,7 @@ def secret(version, grants=(), **more):
 def settled(of: dict[str, Any], version: int = 4) -> tuple[dict[str, Any], Secret]:
     body = declared_secret(of)
     stored = secret(version, body.grants or (), **body.given())
-    return of | {"status": applied_status(of, version, NOW)}, stored
+    return of | {"status": applied_status(of, version, NOW) | {"createdSecret": True}}, stored
 
 
 def test_finalizer_is_added_before_the_secret_is_applied() -> None:
@@ -166,22 +166,25 @@ class World:
     def step(self) -> bool:
         action = decide(self.resource, self.stored)
         meta = self.resource["metadata"]
+        has_created = self.resource.get("status", {}).get("createdSecret")
         match action:
             case AddFinalizer():
                 meta["finalizers"] = [*(meta.get("finalizers") or []), FINALIZER]
             case RemoveFinalizer():
                 meta["finalizers"].remove(FINALIZER)
                 is_served = self.stored is not None and not self.stored.deleted
-                assert not (is_served and "status" in self.resource), "let go while the store still serves it"
+                assert not (is_served and has_created), "let go while the store still serves it"
             case Delete():
-                assert self.stored is not None and "status" in self.resource, "deleted what it has not written"
+                assert self.stored is not None and has_created, "deleted what it has not created"
                 self.stored = secret(self.stored.version, self.stored.grants, deleted=True)
             case Apply(body):
                 same = self.stored is not None and not self.stored.deleted and self.values == body.sealed
                 version = self.stored.version if self.stored else 0
+                creates = "status" not in self.resource and (self.stored is None or self.stored.deleted)
                 self.values = dict(body.sealed)
                 self.stored = secret(version if same else version + 1, body.grants, **body.given())
                 self.resource["status"] = applied_status(self.resource, self.stored.version, NOW)
+                self.resource["status"]["createdSecret"] = has_created or creates
         return action is not None
 
 

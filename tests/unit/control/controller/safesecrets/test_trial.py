@@ -1,7 +1,6 @@
 """A SafeSecret whose values are tried, undone or reverted, with a real admin API and the manifests' permissions."""
 
 import sys
-from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -353,35 +352,3 @@ def test_a_revert_is_an_event_and_an_edit_of_the_spec_is_not(api, server, reconc
     reconciler.reconcile("shop/db")
     (event,) = api.cluster.list("", "events", "")
     assert event["reason"] == "Reverted" and reverted in event["message"]
-
-
-@pytest.mark.parametrize("canary", [False, True])
-@pytest.mark.parametrize(
-    ("command", "minutes_later", "is_kept"),
-    [("delete shop/db", 6, False), ("delete shop/db", 20, True), ("purge shop/db --yes", 20, False)],
-)
-def test_only_an_old_deletion_keeps_generated_values(
-    api, server, store, reconciler, safe, command, minutes_later, is_kept, canary
-):
-    spec = {"generate": {"pw": "bytes:32"}, "canary": canary}
-    api.cluster.put(*KEY[:2], manifest("shop/db", {}, (), KEPT, "Delete") | {"spec": spec})
-    reconciler.reconcile("shop/db")
-    before = server.node.value("shop/db")
-    assert safe(*command.split()).code == 0
-    later = (datetime.now(UTC) + timedelta(minutes=minutes_later)).strftime("%Y-%m-%dT%H:%M:%SZ")
-    SecretReconciler(Api(in_cluster(*api.found)), store, lambda: later).reconcile("shop/db")
-    assert (server.node.value("shop/db") == before) == is_kept
-    assert api.cluster.read(*KEY)["status"]["conditions"][0]["status"] == "True"
-
-
-def test_a_new_safesecret_does_not_get_the_values_of_a_deleted_one(api, server, reconciler):
-    values = []
-    for _ in range(2):
-        api.cluster.put(
-            *KEY[:2], manifest("shop/db", {}, (), KEPT, "Delete") | {"spec": {"generate": {"pw": "bytes:32"}}}
-        )
-        reconciler.reconcile("shop/db")
-        values.append(server.node.value("shop/db"))
-        api.cluster.delete(KEY)
-        reconciler.reconcile("shop/db")
-    assert values[0] != values[1]

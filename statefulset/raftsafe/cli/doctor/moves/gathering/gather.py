@@ -139,9 +139,8 @@ class _Cluster:
         ]
 
     def _fits(self, source: Object) -> bool:
-        """Of a SafeSecret without annotations, only the name and the deletion policy are kept."""
-        is_small = source.kind == "SafeSecret" and not source.annotations
-        return is_small or self._budget.admits(source.kind, source.namespace, source.body)
+        """Of a SafeSecret, only the name is kept."""
+        return source.kind == "SafeSecret" or self._budget.admits(source.kind, source.namespace, source.body)
 
     def own_pods(self, namespace: str, selector: str) -> list[dict[str, Any]]:
         """List whole pods of the installation, which no team can change."""
@@ -207,13 +206,11 @@ def for_manifests(target: Target, objects: Sequence[Object], timeout: float) -> 
     """Read the namespaces of the manifests' workloads. Raises ClientError if the API server or the store is down."""
     cluster = _Cluster(target)
     namespaces = {each.namespace for each in objects if each.template_path is not None}
-    without_workloads = {each.namespace for each in objects if each.kind == "SafeSecret"} - namespaces
-    live = [*cluster.objects(_WORKLOADS, namespaces), *cluster.objects(["SafeSecret"], without_workloads)]
+    live = list(cluster.objects(_WORKLOADS, namespaces))
     scene = replace(_installation(cluster, target), manifests=objects, live=live)
 
     def stored(wanted: Collection[str]) -> _Stored:
-        """A SafeSecret can take a secret over in a namespace for which the manifests have no workload."""
-        return _list_stored(target, {*wanted, *without_workloads}, timeout)
+        return _list_stored(target, wanted, timeout)
 
     examined = _complete(cluster, scene, namespaces, stored)
     if cluster.outages():

@@ -4,7 +4,6 @@ from typing import Any, Final
 
 from raftsafe.cli.doctor.moves.objects import Object
 from raftsafe.cli.doctor.moves.prediction import Workload
-from raftsafe.control.controller.safesecrets.ownership import RECREATING_ANNOTATIONS
 from raftsafe.install.installation import APPLIED
 from raftsafe.kube.pod_summary import pick
 
@@ -18,9 +17,8 @@ def of(kind: str, body: dict[str, Any]) -> Object:
     metadata.pop("managedFields", None)
     (metadata.get("annotations") or {}).pop(APPLIED, None)
     if kind == "SafeSecret":  # the store shows what it declares
-        annotations = pick(metadata.get("annotations") or {}, RECREATING_ANNOTATIONS)
-        metadata = pick(metadata, ("namespace", "name")) | {"annotations": annotations}
-        body = {"metadata": metadata, "spec": pick(body.get("spec"), ("deletionPolicy",))}
+        metadata = pick(metadata, ("namespace", "name"))
+        body = {"metadata": metadata, "spec": {}}
     body["kind"] = kind
     source = Object(kind, metadata["namespace"], metadata["name"], body)
     if kind == "Pod":
