@@ -79,7 +79,7 @@ def arguments(count: int) -> Pod:
 def containers(count: int) -> Pod:
     context = {"allowPrivilegeEscalation": False, "capabilities": {"add": ["NET_RAW"]}, "runAsUser": 1000}
     settings = {"env": "db:key as KEY", "containers": _listed("c{}", count), "notify": "signal HUP app"}
-    return _pod(settings, [{"securityContext": context}] * count)
+    return _pod(settings | {"user": "1000"}, [{"securityContext": context}] * count, shareProcessNamespace=True)
 
 
 @_shape
@@ -137,8 +137,8 @@ def annotations(count: int) -> Pod:
     vault = {"vault.hashicorp.com/agent-inject": "true"}
     for each in range(count):
         vault[f"vault.hashicorp.com/agent-inject-secret-f{each}"] = f"secret/s{each}"
-        vault[f"vault.hashicorp.com/agent-inject-template-t{each}"] = "x"
-    return _pod({"render": "all=json", "secrets": _listed("s{}", count)}, [{}], vault)
+        vault[f"vault.hashicorp.com/template-config-t{each}"] = "x"
+    return _pod({"secrets": _listed("s{}", count)}, [{}], vault)
 
 
 @_shape

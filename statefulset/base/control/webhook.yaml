@@ -159,8 +159,8 @@ webhooks:
       - name: member-pod
         expression: has(request.name) && request.name in ['safe-0', 'safe-1', 'safe-2', 'safe-3', 'safe-4']
 ---
-# Returns the warnings that a workload's pods would get, so that `kubectl apply` prints them. It receives only workloads
-# with annotations or the label of raftsafe, never denies one, and is skipped if it fails.
+# Denies the request that gives a workload annotations that cannot work, and returns the warnings that its pods would
+# get. It receives only workloads with annotations or the label of raftsafe, and is skipped if it fails.
 # safe-control sets caBundle, and restores this object if it is deleted or modified.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration

@@ -118,7 +118,10 @@ class Container:
         file = self.path(self.argv[1])
         if not file or not file.exists():
             raise CannotStart(f"safe-env: {self.argv[1]} is not there")
-        return self.argv[2:], self.env | dict(each.split("=", 1) for each in file.read_text().split("\0")[:-1])
+        env = dict(self.env)
+        own = env.pop("RAFTSAFE_OWN_VARIABLES", "").split("=")
+        secrets = dict(each.split("=", 1) for each in file.read_text().split("\0")[:-1])
+        return self.argv[2:], env | {name: value for name, value in secrets.items() if name not in own}
 
 
 def start(pod, root, sidecar):

@@ -65,12 +65,21 @@ class Oracle:
         return [VAULTS] * named
 
     def causes(self):
-        """Return the reasons why the pod can never start. A denial must contain one of them."""
-        case = self.case
+        """Return the reasons why the pod could not start, or would lack something. A denial must contain one of them."""
+        case, stays = self.case, self.mode != "init"
+        web_items = case.env.get("web") or case.env.get("", ())
+        has_wildcard = any(each.endswith("*") or not {":", " "} & set(each) for each in web_items)
         side_reads = "" in case.env or "side" in case.env
         found = {
             "raftsafe.io/mode": self.mode == "classic" and case.job,
-            "raftsafe.io/notify": self.mode == "init" and case.notify == "restart",
+            "raftsafe.io/notify": case.notify and not stays,
+            "raftsafe.io/verify": case.verify and not stays,
+            "shareProcessNamespace": stays and case.notify.startswith("signal") and not case.shared,
+            "so no signal is sent": stays and case.pid and not case.pid.works,
+            "$(PASSWORD)": "$(PASSWORD)" in case.argument and has_wildcard,
+            "is ambiguous": self.vault and case.once in ("true", "True") and stays and not case.mode,
+            "writes only JSON": self.vault and self.always_json and case.default == "map",
+            "cannot be written": self.vault_files()[1],
             "raftsafe.io/file-group": case.group == "8",
             "container side has no `command`": side_reads and self.places("side") and not case.side_command,
             "no container side": "side" in case.env and not self.places("side"),
@@ -87,20 +96,22 @@ class Oracle:
         return names and names | {full(name) for each in case.env.values() for name in each}
 
     def secrets(self):
-        case, names = self.case, self.listed()
+        case = self.case
+        names = self.listed() | {full(name) for each in case.env.values() for name in each}
         for rule in case.rules:
-            names = names and names | {*map(full, rule.secrets), *rule.reads}
-        if names and not case.rules:
+            names |= {*map(full, rule.secrets), *rule.reads}
+        if not case.rules:
             names |= set(self.files.values())
-        return sorted(names or GRANTED)
+        is_limited = names or any("'gone'" in rule.template for rule in case.rules)
+        return sorted(names if is_limited else GRANTED)
 
     def waits(self):
         """Admission cannot read a template file, so it does not know that this one needs shop/db."""
         return FILE in self.case.rules and "shop/db" not in self.secrets()
 
     def vault_files(self):
-        """(path -> (format, content) of those that are written, paths that a warning has to name instead)."""
-        case, written, warned = self.case, {}, []
+        """(path -> (format, content) of those that are written, paths that cannot be written)."""
+        case, written, refused = self.case, {}, []
         # What the pod has without Vault's files.
         kept = {*map(full, case.secrets)} or set(self.files.values())
         kept |= {full(name) for each in case.env.values() for name in each}
@@ -110,14 +121,14 @@ class Oracle:
                 continue
             unlisted = case.rules and self.listed() and name not in self.listed()
             if other or unlisted or (case.rules and f"shop/{path}" in kept):
-                warned.append(path)
+                refused.append(path)
             elif name not in GRANTED:
                 continue
             elif self.always_json or (case.default or ("json" if path.endswith(".json") else "map")) == "json":
                 written[path] = "json", data([name], True)
             else:
                 written[path] = "text", "".join(f"{field}: {text}\n" for field, text in GRANTED[name].items())
-        return written, warned
+        return written, refused
 
     def folder(self):
         """Return (format, content) for the path of each expected file."""
@@ -144,15 +155,6 @@ class Oracle:
 
     def warnings(self):
         """Return the texts that must each appear in a warning."""
-        case, stays = self.case, self.mode != "init"
-        found = {
-            "raftsafe.io/notify": case.notify and not stays,
-            "raftsafe.io/verify": case.verify and not stays,
-            "shareProcessNamespace": stays and case.notify.startswith("signal") and not case.shared,
-            case.pid.path if case.pid else "": stays and case.pid and not case.pid.works,
-            "$(PASSWORD)": "$(PASSWORD)" in case.argument and self.variables("web"),
-            "agent-inject counts as": self.loose,
-            "agent-pre-populate-only": self.vault and case.once in ("true", "True") and stays and not (case.mode and (self.loose or case.once == "True")),
-            "has no access to shop/gone": self.listed() and any("'gone'" in rule.template for rule in case.rules),
-        }  # fmt: skip
-        return [words for words, holds in found.items() if holds] + [f"file {each} " for each in self.vault_files()[1]]
+        case = self.case
+        is_overridden = (case.inject, case.once) == ("true", "true") and self.mode != "init"
+        return ["agent-pre-populate-only is ignored"] * is_overridden

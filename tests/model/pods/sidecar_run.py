@@ -60,7 +60,7 @@ def run(container):
 async def first_set(settings):
     owner = Owner()
     writer = FileWriter(owner, settings, lambda: 0.5)
-    inventory = Inventory(settings.secrets, writer.recover())
+    inventory = Inventory(settings.secrets, writer.recover(), settings.optional_secrets)
     inventory.start_stream_with_hello()
     for name, fields in GRANTED.items():
         inventory.stage_secret(m.Secret(name, 1, 1, {field: text.encode() for field, text in fields.items()}))

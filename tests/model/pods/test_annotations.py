@@ -1,5 +1,4 @@
-"""For any combination of annotations, a pod that could never start is denied with the cause. Any other pod starts, and
-gets what its annotations request or a warning about what it will not get.
+"""For any combination of annotations, a pod is denied with the cause, or it starts and gets what they request.
 
 The real admission code, kubelet.py and sidecar_run.py run in turn, and the result is compared with oracle.py.
 MODEL_PODS sets the number of pods for a longer run. A failure prints its seed and the pod.
@@ -20,8 +19,6 @@ from .cases import case
 from .oracle import OURS, VAULTS, Oracle, parsed
 
 PODS = int(os.environ.get("MODEL_PODS", "600"))
-HARMLESS = ("files contain `key: value` lines", "agent-inject-default-template is ignored", "agent-pre-populate-only")
-"""Warnings that a pod may get although it lacks nothing."""
 
 
 def check(seed, root):
@@ -31,7 +28,7 @@ def check(seed, root):
     given, oracle = case(seed), Oracle(case(seed), always_json)
     pod, said = kubelet.admit(given.pod(), injector)
     if causes := oracle.causes():
-        assert pod is None, f"admitted, but it can never start: {causes}"
+        assert pod is None, f"admitted, but it lacks something: {causes}"
         assert any(each in said[0] for each in causes), said
         return "denied"
     assert pod is not None, said
@@ -45,11 +42,11 @@ def check(seed, root):
     started = kubelet.start(pod, root, sidecar_run.run)
     expected = oracle.warnings()
     assert [words for words in expected if not any(words in each for each in said)] == [], said
-    assert [each for each in said if not any(words in each for words in (*expected, *HARMLESS))] == []
+    assert [each for each in said if not any(words in each for words in expected)] == []
     check_files(oracle, started)
     check_processes(oracle, started)
     check_sidecar(oracle, started)
-    return "warned" if expected else "as written"
+    return "as written"
 
 
 def check_files(oracle, started):
@@ -93,4 +90,4 @@ def test_a_pod_is_denied_with_the_cause_or_has_what_its_annotations_say():
             except (AssertionError, kubelet.CannotStart) as error:
                 error.add_note(f"seed {seed}: {json.dumps(case(seed).pod(), indent=1)[:4000]}")
                 raise
-    assert min(outcomes[each] for each in ("denied", "warned", "as written")) > PODS / 10, outcomes
+    assert min(outcomes[each] for each in ("denied", "as written")) > PODS / 4, outcomes

@@ -62,7 +62,6 @@ def injected(pod: Document) -> Document:
             "file-mode": "0440",
             "file-group": "5",
             "render": "app.env=env",
-            "deadline": "5",
         },
     ],
 )

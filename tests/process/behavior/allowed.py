@@ -29,6 +29,26 @@ def _vault_annotations_count_however_true_is_spelled(found: Difference) -> bool:
     return all(each.endswith(" has secrets in /run/secrets/raftsafe") for each in found.lost)
 
 
+def _pod_that_would_lack_what_it_asks_for_is_denied(found: Difference) -> bool:
+    if not isinstance(found, InAdmission) or not found.is_rejected:
+        return False
+    pod = str(found.case.pod)
+    return any(given in pod and words in found.new.rejection for given, words in _MISTAKES)
+
+
+_MISTAKES: Final = (
+    ("signal HUP", "a signal cannot reach another container"),
+    ("signal HUP /", "so no signal is sent"),
+    ("'init'", "it has no effect in mode init"),
+    ("agent-pre-populate-only", "it has no effect in mode init"),
+    ("agent-pre-populate-only", "agent-pre-populate-only is ambiguous"),
+    ("$(PASSWORD)", "gets no value from a secret"),
+    ("agent-inject-secret-", "cannot be written"),
+    ("raftsafe-sidecar", "because the pod declares a container"),
+)
+"""A part of the pod, and a part of its denial."""
+
+
 def _patch_is_refused_during_a_canary(found: Difference) -> bool:
     if not isinstance(found, InStore) or found.command.words[0] != "patch" or not found.before.is_on_trial:
         return False
@@ -41,6 +61,11 @@ def _patch_is_refused_during_a_canary(found: Difference) -> bool:
 
 
 ALLOWED: Final = (
+    Allowed(
+        "aebad735",
+        _pod_that_would_lack_what_it_asks_for_is_denied,
+        "0.11.0 admitted such a pod with a warning, and it ran without a file, a value or a notification.",
+    ),
     Allowed(
         "aebad735",
         _vault_annotations_count_however_true_is_spelled,

@@ -32,6 +32,7 @@ NAMESPACES = int(os.environ.get("ADMISSION_NAMESPACES", "20"))
 HOOKS = "/apis/admissionregistration.k8s.io/v1"
 INJECT = {"raftsafe.io/inject": "true"}
 SIGNAL = {**INJECT, "raftsafe.io/notify": "signal HUP nginx"}
+AS_ROOT = {**INJECT, "raftsafe.io/user": "0"}
 
 
 class Cluster:
@@ -57,6 +58,11 @@ class Cluster:
 
     def workload_warnings(self, kind, namespace, spec, annotations):
         """Creates a workload in a dry run, which has to succeed, and returns its warnings."""
+        response = self.try_workload(kind, namespace, spec, annotations)
+        assert response.status_code == 201, response.text
+        return response.headers.get("Warning", "")
+
+    def try_workload(self, kind, namespace, spec, annotations):
         labels = {"app": "web"}
         template = {"metadata": {"labels": labels, "annotations": annotations}, "spec": spec}
         group, body = "apps", {"selector": {"matchLabels": labels}, "template": template}
@@ -65,9 +71,7 @@ class Cluster:
         if kind == "CronJob":
             body = {"schedule": "@daily", "jobTemplate": {"spec": body}}
         path = f"/apis/{group}/v1/namespaces/{namespace}/{kind.lower()}s?dryRun=All"
-        response = self.request("POST", path, {"metadata": {"name": "web"}, "spec": body})
-        assert response.status_code == 201, response.text
-        return response.headers.get("Warning", "")
+        return self.request("POST", path, {"metadata": {"name": "web"}, "spec": body})
 
     def policies(self, namespace):
         paths = (f"/api/v1/namespaces/{namespace}/{kind}" for kind in ("limitranges", "resourcequotas"))
@@ -152,7 +156,7 @@ def api(tmp_path_factory):
             elif each["kind"].endswith("WebhookConfiguration"):
                 cluster.register(each)
         cluster.wait_for("raftsafe-sidecar", "default", INJECT)
-        until(lambda: cluster.workload_warnings("Deployment", "default", plain(), SIGNAL))
+        until(lambda: cluster.workload_warnings("Deployment", "default", plain(), AS_ROOT))
         yield cluster
 
 
@@ -287,12 +291,13 @@ def test_a_pod_that_only_the_sidecar_makes_burstable_is_admitted_as_in_0_2_0(api
 
 # -- workloads -------------------------------------------------------------------------------------------------------
 @pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"])
-def test_a_workload_is_admitted_with_the_warnings_of_its_pods(api, kind):
+def test_a_workload_gets_the_warnings_and_the_denial_of_its_pods(api, kind):
     def warnings(annotations):
         return api.workload_warnings(kind, "default", plain(), annotations)
 
-    assert "shareProcessNamespace: true" in warnings(SIGNAL)
-    assert "would deny the pods" in warnings({**INJECT, "raftsafe.io/secret": "db"})
+    assert "runs as root" in warnings(AS_ROOT)
+    denied = api.try_workload(kind, "default", plain(), SIGNAL)
+    assert denied.status_code == 400 and "shareProcessNamespace: true" in denied.text
     assert "is not restarted" not in warnings({**INJECT, "raftsafe.io/notify": "restart"})
     assert warnings(INJECT) == warnings({}) == ""
 

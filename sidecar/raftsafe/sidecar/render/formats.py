@@ -23,6 +23,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from raftsafe.sidecar.settings import keys as key_names
+from raftsafe.sidecar.settings import render_rules
 from raftsafe.sidecar.settings.render_rules import ALL_FIELDS, ENVIRON, MAX_VARIABLE_BYTES, NOT_IN_PLACE, RenderRule
 from raftsafe.sidecar.wire import names
 
@@ -42,12 +43,6 @@ _USABLE_VALUES: Final = {
     "PATH": re.compile(r"(.*:)?/[^:]*bin/?(:.*)?", re.DOTALL),
 }
 """The values that a shell can work with: HOME must be an absolute path, and PATH must include a bin directory."""
-_LOADS_CODE: Final = (
-    r"(LD_|GLIBC_|PYTHON|PERL|RUBY|LUA_|BASH|CORECLR_|DOTNET_STARTUP_|GIT_CONFIG|GIT_SSH|OPENSSL_).*"
-    r"|PATH|HOME|ENV|IFS|PS4|SHELL|SHELLOPTS|ZDOTDIR|GCONV_PATH|LOCPATH|NODE_OPTIONS|NODE_PATH|CLASSPATH|PHPRC"
-    r"|PHP_INI_SCAN_DIR|GEM_HOME|GEM_PATH|_?(JDK_)?JAVA_(TOOL_)?(OPTIONS|OPTS)"
-)
-"""Well-known variables that choose which code a program loads. Few pods need the pattern, so it is compiled on use."""
 _SH_PLAIN: Final = re.compile(r"[A-Za-z0-9_./:@%+,=-]*")
 
 Fields = Mapping[str, bytes]
@@ -295,9 +290,13 @@ def _breaks_shell(key: str, text: str) -> bool:
 def _container_variables(rule: RenderRule, secrets: Secrets, own_namespace: str, notes: list[str]) -> dict[str, str]:
     """Return a container's variables, and add a warning to `notes` for each field of a `SECRET:*` that is skipped.
 
-    From highest precedence to lowest: a single field, a secret without a field, `*` in the pod's namespace, and `*` in
-    another namespace. Among equals the last one wins, as in envFrom.
+    From highest precedence to lowest: a single field, a secret without a field, and `*`. Among equals the last one
+    wins, as in envFrom.
     """
+    try:
+        render_rules.check_foreign_fields(rule, own_namespace)
+    except ValueError as error:
+        raise RenderError(str(error)) from None
     variables = _whole_secret_variables(rule, secrets, own_namespace)
     items = [(qualified(item.secret, own_namespace), item) for item in rule.variables]
     chosen: dict[str, tuple[str, str]] = {}  # variable -> secret and field
@@ -310,14 +309,10 @@ def _container_variables(rule: RenderRule, secrets: Secrets, own_namespace: str,
     # Then add the fields of each `SECRET:*`. The first to claim a name keeps it, so start with the last item.
     explicit_names = set(chosen)
     wildcard_secrets = dict.fromkeys(name for name, item in reversed(items) if item.field == ALL_FIELDS)
-    own = [name for name in wildcard_secrets if name.startswith(f"{own_namespace}/")]
-    others = [name for name in wildcard_secrets if name not in own]
-    for name in own + others:
+    for name in wildcard_secrets:
         for field in sorted(secrets[name].keys() - explicit_names):
             if field in chosen or field in variables:
                 notes.append(f"{field} of {name} is not set, because another secret has a field with that name")
-            elif name in others and re.fullmatch(_LOADS_CODE, field):
-                notes.append(f"{field} of {name} is not set, because it can load code; to allow it, add {name}:{field}")
             else:
                 chosen[field] = name, field
     for key, (name, field) in chosen.items():

@@ -301,6 +301,23 @@ def _env_rule(container: str, items: tuple[Variable, ...]) -> RenderRule:
     return checked_names(RenderRule(path, ENVIRON, secrets, variables=variables))
 
 
+def check_foreign_fields(rule: RenderRule, own_namespace: str) -> None:
+    """Raise ValueError if a rule of SAFE_ENV lets another namespace choose the names of variables.
+
+    Many variables make a program run code, and no list of them is complete. The fields of several whole secrets are
+    safe, because their variables start with the namespace and the secret's name.
+    """
+    items = rule.variables or [Variable(secret) for secret in rule.secrets]
+    whole = [item.secret for item in items if not item.field]
+    wildcards = [item.secret for item in items if item.field == ALL_FIELDS]
+    for secret in wildcards + (whole if len(whole) == 1 else []):
+        if "/" in secret and not secret.startswith(f"{own_namespace}/"):
+            raise ValueError(
+                f"whoever writes {secret} in its namespace could set any variable, and so run code in this pod; list "
+                f"each field, as in `{secret}:FIELD as NAME`"
+            )
+
+
 def volume_path(volume: str) -> str:
     """Return the path of the rendered file that holds a replaced volume."""
     return f".volume-{volume}"

@@ -22,7 +22,7 @@ from raftsafe.cli.moves.request import Request
 from raftsafe.cli.moves.secrets import Copies, keep_if_dropped
 from raftsafe.cli.moves.values_file import ValuesFile, nested
 from raftsafe.client.errors import UNAVAILABLE, ClientError, conflict, usage
-from raftsafe.control.injector import pods, tools
+from raftsafe.control.injector import backup_hooks
 from raftsafe.control.injector.entrypoint import Entrypoint
 from raftsafe.model import shell
 from raftsafe.terminal import output
@@ -278,9 +278,7 @@ def _note_leftovers(release: Release, names: Collection[str]) -> None:
         if workload.replaced or workload.referenced.isdisjoint(names):
             continue
         # A backup tool's annotation may still call the launcher, which these pods lose.
-        pod = {"metadata": {"annotations": workload.annotations}, "spec": workload.source.template["spec"]}
-        for container in pods.containers(pod):
-            for warning in tools.exec_warnings(pod, container, has_launcher=False):
-                output.note(f"warning: {workload.source.title}: {warning}")
+        for key in backup_hooks.with_launcher(workload.annotations):
+            output.note(f"warning: {workload.source.title}: {key} fails without raftsafe; remove the safe-env prefix")
         if workload.asks:
             output.note(f"note: {workload.source.title} keeps its sidecar, because it may use other secrets")

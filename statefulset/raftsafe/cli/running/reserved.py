@@ -2,8 +2,6 @@
 
 Any program can invent such a variable, so no list is complete. The patterns therefore cover whole families, and the
 usual endings of such names. A false match only makes the user name a field.
-
-A pod has a shorter list, in sidecar/render/formats.py. That one cannot grow, because running pods would lose variables.
 """
 
 import re

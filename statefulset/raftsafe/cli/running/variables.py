@@ -3,8 +3,9 @@
 The syntax, the names and the precedence are those of `raftsafe.io/env` (sidecar/render/formats.py), with one exception:
 a field that the user has given another name leaves its usual one to any other field. No error contains a value.
 
-Without -n, the first secret's namespace takes the place of the pod's. The variables override those of the shell. A
-value must be UTF-8 without NUL bytes, and shorter than 128 KiB.
+Without -n, the first secret's namespace takes the place of the pod's. Unlike a pod, the command accepts a wildcard over
+another namespace's fields. The variables override those of the shell, as a pod's override those of its image. A value
+must be UTF-8 without NUL bytes, and shorter than 128 KiB.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -13,22 +13,25 @@ import dataclasses
 import itertools
 import json
 from collections.abc import Collection, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from raftsafe.control.injector import (
+    backup_hooks,
     backups,
     check_container,
     gate,
     implied,
     merge,
+    mistakes,
     needs,
     pods,
+    restart,
     restored,
     vault,
     verify,
     workloads,
 )
-from raftsafe.control.injector.annotations import SKIPPED, STATUS, Options, PodDenied, asks_for_injection
+from raftsafe.control.injector.annotations import SKIPPED, STATUS, Options, PartMissing, PodDenied, asks_for_injection
 from raftsafe.control.injector.checks import warnings
 from raftsafe.control.injector.patch import InjectorSettings, Operation, patch, set_metadata
 from raftsafe.control.injector.replacement import rewrite
@@ -49,7 +52,6 @@ fits.
 
 Policies = tuple[Mapping[str, Any], ...] | None
 """A namespace's LimitRanges and ResourceQuotas, and its Services if the review needs them. None if they are unknown."""
-"""The LimitRanges and ResourceQuotas of the pod's namespace, None if unknown."""
 DENIAL: Final = "raftsafe: "
 """Starts the message of a denial. `safe doctor` finds it in the API server's answer to a dry run."""
 MORE_WARNINGS: Final = "more warnings, which are shown when these are resolved"
@@ -120,11 +122,11 @@ def review(
         if request.get("operation") == "CREATE" and namespace not in SYSTEM_NAMESPACES | {own_namespace}:
             response |= _injection_response(request["object"], namespace, injector, policies)
     except PodDenied as denied:
-        return deny_pod(body, str(denied))
+        return deny(body, str(denied))
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
 
 
-def deny_pod(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
+def deny(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
     status = {"code": 400, "reason": "BadRequest", "message": DENIAL + cause}
     response = {"uid": _any_request(body)["uid"], "allowed": False, "status": status}
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
@@ -139,23 +141,67 @@ def warn_of_denial(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
 def review_workload(
     body: Mapping[str, Any], injector: InjectorSettings, own_namespace: str, policies: Policies = None
 ) -> dict[str, Any]:
-    """Allows a workload, with the warnings that its pods would get or the reason why they would be denied.
+    """Return the response to a workload's review: a denial, or the warnings that its pods would get.
 
-    Raises ValueError if `body` is no review of a workload."""
+    Only the request that brings a mistake is denied. A workload that has one already can still be scaled, restarted,
+    repaired and deleted. Raises ValueError if `body` is no review of a workload.
+    """
     request = _request(body, workloads.KINDS)
     response: dict[str, Any] = {"uid": request["uid"], "allowed": True}
     namespace = request.get("namespace") or "default"
-    if namespace not in SYSTEM_NAMESPACES | {own_namespace}:
-        kind = request["kind"]["kind"]
-        workload = request["object"]
-        try:
-            pod = workloads.predict_pod(kind, workload, policies or ())
-            messages = _fit_warnings(list(workloads.warnings(kind, workload, pod)))
-        except KeyError, TypeError, AttributeError:
-            raise ValueError("the workload has no valid pod template") from None
-        if messages := messages + _pod_warnings(pod, namespace, injector, policies):
-            response["warnings"] = messages
+    if namespace in SYSTEM_NAMESPACES | {own_namespace}:
+        return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+
+    def forecast(workload: Mapping[str, Any]) -> _Forecast:
+        return _forecast(request["kind"]["kind"], workload, namespace, injector, policies)
+
+    new = forecast(request["object"])
+    # Nobody would read the denial of a controller's request, and a CronJob would stop running.
+    if new.mistakes and not restart.owner(request["object"]["metadata"])[0]:
+        old = forecast(request["oldObject"]).mistakes if request.get("oldObject") else {}
+        if added := [mistake for place, mistake in new.mistakes.items() if place not in old]:
+            return deny(body, added[0])
+    if new.warnings:
+        response["warnings"] = new.warnings
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+
+
+class _Forecast(NamedTuple):
+    mistakes: dict[Literal["workload", "pod"], str]
+    """The first reason to deny the workload that is in its metadata, and the first that is in its pods."""
+    warnings: list[str]
+    """They include those reasons."""
+
+
+def _forecast(
+    kind: str, workload: Mapping[str, Any], namespace: str, injector: InjectorSettings, policies: Policies
+) -> _Forecast:
+    """Return what would become of a workload's pods. Raises ValueError."""
+    try:
+        pod = workloads.predict_pod(kind, workload, policies or ())
+        misplaced = list(workloads.mistakes(kind, workload, pod))
+        messages = [*misplaced, *workloads.warnings(kind, workload, pod)]
+    except KeyError, TypeError, AttributeError:
+        raise ValueError("the workload has no valid pod template") from None
+    found = _Forecast({"workload": "; ".join(misplaced)} if misplaced else {}, _fit_warnings(messages))
+    try:
+        found.warnings.extend(_fit_warnings(inject(pod, namespace, injector, policies).warnings))
+    except PodDenied as denied:
+        found.warnings.append(_denial_warning(str(denied)))
+        if not isinstance(denied, PartMissing):
+            found.mistakes["pod"] = str(denied)
+    return found
+
+
+def denial(template: pods.Pod, namespace: str, vault_json: bool = False) -> str:
+    """Return why the webhook would deny a pod like this template or live pod, or "". It is for `safe doctor`."""
+    try:
+        inject(template, namespace, InjectorSettings("", "safe:8400", vault_json=vault_json, custom_image=True), None)
+    except PartMissing:
+        return ""
+    except PodDenied as denied:
+        return str(denied)
+    return ""
 
 
 def disrupted_pod(body: Mapping[str, Any], own_namespace: str) -> str | None:
@@ -173,14 +219,6 @@ def review_disruption(body: Mapping[str, Any], obstacles: Collection[str]) -> di
         message = f"waiting to protect the quorum: {', '.join(obstacles)}; see `safe doctor`"
         response["status"] = {"code": 429, "reason": "TooManyRequests", "message": message}
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
-
-
-def _pod_warnings(pod: pods.Pod, namespace: str, injector: InjectorSettings, policies: Policies) -> list[str]:
-    """Return the warnings that injection would give the pod. A denial becomes the only warning."""
-    try:
-        return list(_injection_response(pod, namespace, injector, policies).get("warnings", ()))
-    except PodDenied as denied:
-        return [_denial_warning(str(denied))]
 
 
 def _denial_warning(cause: str) -> str:
@@ -220,7 +258,7 @@ def inject(pod: Mapping[str, Any], namespace: str, injector: InjectorSettings, p
 def _patch_and_warnings(pod: pods.Pod, namespace: str, injector: InjectorSettings, policies: Policies) -> Injection:
     """Return the patch and the warnings, starting with those about missing files. Raises PodDenied."""
     annotations = pod["metadata"].get("annotations") or {}
-    translated, vault_warnings = vault.translate(annotations, namespace, _first_user(pod), injector.vault_json)
+    translated = vault.translate(annotations, namespace, _first_user(pod), injector.vault_json)
     service_ports = services.target_ports(filter(_is_service, policies or ()), pod)
     policies = policies and tuple(itertools.filterfalse(_is_service, policies))
     options, merge_warnings = merge.merge_options(pod, annotations, translated, namespace, service_ports)
@@ -235,8 +273,11 @@ def _patch_and_warnings(pod: pods.Pod, namespace: str, injector: InjectorSetting
     rewritten, options, replacement_warnings = rewrite.rewrite(ordered, options, namespace)
     rewritten = restored.without_restored_files(rewritten)
     injection = patch(rewritten, options, injector)  # also validates the options
+    if mistake := next(mistakes.find(rewritten, options, namespace), ""):
+        raise PodDenied(mistake)
     if not needs.needs_sidecar(rewritten, options):
-        return Injection(set_metadata(pod, "annotations", {STATUS: SKIPPED}), [*replacement_warnings, *vault_warnings])
+        skipped = {**backup_hooks.changed_annotations(rewritten, options), STATUS: SKIPPED}
+        return Injection(set_metadata(pod, "annotations", skipped), replacement_warnings)
     check_container.check(rewritten, options)
     rewritten = restored.in_this_namespace(rewritten, options, injector)
     operations = rewrite.operations(pod, rewritten) + injection + backups.operations(rewritten)
@@ -244,7 +285,7 @@ def _patch_and_warnings(pod: pods.Pod, namespace: str, injector: InjectorSetting
         # Vault's injector, if it is still installed, skips a pod with this annotation.
         operations += set_metadata(pod, "annotations", {vault.STATUS: "injected"})
     missing_files = [*replacement_warnings, *merge_warnings, *template_warnings]
-    others = [*warnings(rewritten, options, original=pod), *backups.warnings(rewritten), *vault_warnings]
+    others = [*warnings(rewritten, options), *backups.warnings(rewritten)]
     others += verify.image_warnings(options, injector.image)
     return Injection(operations, [*missing_files, *others], options)
 

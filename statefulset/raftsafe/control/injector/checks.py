@@ -1,7 +1,7 @@
 """Checks a pod against its annotations. Pure.
 
-A pod that can never start, or whose annotations contradict each other, is denied with the cause. Less serious problems
-are warnings.
+A pod that can never start, or whose annotations contradict each other, is denied with the cause. mistakes.py denies a
+pod that would start without what it asks for. A warning names what the pod's spec does not decide, or may be intended.
 
 patch.py describes the sidecar's modes. A pod's *targets* are the containers that get the files.
 """
@@ -9,9 +9,9 @@ patch.py describes the sidecar's modes. A pod's *targets* are the containers tha
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from raftsafe.control.injector import entrypoint, hold, pod_files, pods, restart, signals, variables, vault
-from raftsafe.control.injector.annotations import PREFIX, REPLACE_SECRETS, VARIABLES, Options, PodDenied
-from raftsafe.control.injector.pods import VOLUME, Container, Pod, escape
+from raftsafe.control.injector import hold, pod_files, pods, restart, signals, variables, vault
+from raftsafe.control.injector.annotations import PREFIX, REPLACE_SECRETS, VARIABLES, Options, PartMissing, PodDenied
+from raftsafe.control.injector.pods import VOLUME, Container, Pod
 from raftsafe.control.injector.replacement.sources import TOO_MANY_REFERENCES
 from raftsafe.control.injector.sizing import late_resources, resources
 from raftsafe.sidecar.settings import replacement, route
@@ -36,7 +36,7 @@ def check(pod: Pod, options: Options, environment: Mapping[str, str]) -> None:
         )
     names = {container["name"] for container in pods.containers(pod)}
     if (missing := [name for name in options.containers if name not in names]) and not options.is_for_chart:
-        raise PodDenied(f"annotation {PREFIX}containers: this pod has no container {', '.join(missing)}")
+        raise PartMissing(f"annotation {PREFIX}containers: this pod has no container {', '.join(missing)}")
     if (existing := pods.volume(pod, VOLUME)) and (existing.get("emptyDir") or {}).get("medium") != "Memory":
         raise PodDenied(f"the pod already has a volume {VOLUME} that is not in memory; rename it")
     _check_mounts(pod, options)
@@ -132,32 +132,20 @@ def _check_group(pod: Pod, options: Options) -> None:
 
 
 # -- warnings ------------------------------------------------------------------------------------------------------
-def warnings(pod: Pod, options: Options, original: Pod | None = None) -> Iterator[str]:
-    """Yield a warning for each thing that may not work as the pod's author expects. Call `check` first.
-
-    `original` is the pod as its author wrote it, if its references to Secrets have been rewritten.
-    """
-    access = pod_files.plan_access(pod, options)
+def warnings(pod: Pod, options: Options) -> Iterator[str]:
+    """Yield a warning for each thing that may not work as the pod's author expects. Call `check` first."""
     yield from _runtime_warnings(pod)
-    yield from _entrypoint_warnings(pod)
-    yield from access.warnings
+    yield from pod_files.plan_access(pod, options).warnings
     yield from _permission_warnings(pod, options)
-    yield from variables.warnings(original or pod, options)
-    yield from _notification_warnings(pod, options)
-    yield from _mode_warnings(options)
+    yield from variables.warnings(pod, options)
+    if options.environment.get(VARIABLES["notify"], "").split()[:1] == ["signal"]:
+        yield from signals.warnings(pod, options)
     yield from restart.warnings(pod["metadata"])
     yield from hold.warnings(pod, options)
     yield from _nested_mount_warnings(pod, options)
-    yield from _sub_path_warnings(pod)
     if sidecar := next(filter(pods.is_ours, pods.containers(pod)), None):
-        sidecar_variables = {entry["name"]: entry.get("value", "") for entry in sidecar.get("env") or ()}
-        wanted = {**options.environment, **access.settings}
-        for name, variable in VARIABLES.items():
-            if variable in wanted and sidecar_variables.get(variable) != escape(wanted[variable]):
-                yield (
-                    f"{PREFIX}{name} is not applied: the pod already has a container {sidecar['name']} with different "
-                    "settings"
-                )
+        for name in pod_files.unapplied_annotations(pod, options):
+            yield f"{PREFIX}{name} is not applied: this copy of a pod keeps its container {sidecar['name']}"
         yield from late_resources.warnings(pod, options)
     else:
         yield from resources.fit(pod, options).warnings
@@ -195,13 +183,6 @@ def _runtime_warnings(pod: Pod) -> Iterator[str]:
         )
 
 
-def _entrypoint_warnings(pod: Pod) -> Iterator[str]:
-    key = f"{PREFIX}entrypoint"
-    if text := (pod["metadata"].get("annotations") or {}).get(key):
-        names = {container["name"] for container in pods.containers(pod)}
-        yield from (f"{key}: {warning}" for warning in entrypoint.warnings(text.strip(), names))
-
-
 def _permission_warnings(pod: Pod, options: Options) -> Iterator[str]:
     """Yield a warning for each file mode that a container cannot read, judging by the users in the pod's spec."""
     modes = {f"{PREFIX}file-mode": options.file_mode}
@@ -222,27 +203,6 @@ def _permission_warnings(pod: Pod, options: Options) -> Iterator[str]:
                 break
 
 
-def _notification_warnings(pod: Pod, options: Options) -> Iterator[str]:
-    """Yields the reasons in the pod's spec why the application would not be notified or verified."""
-    kinds = {name: options.environment.get(VARIABLES[name], "none").split()[0] for name in ("notify", "verify")}
-    if options.mode == "init":
-        for name in (name for name, kind in kinds.items() if kind != "none"):
-            yield f"{PREFIX}{name} has no effect: in mode init, no sidecar keeps running to detect changes; use native"
-    elif kinds["notify"] == "signal":
-        yield from signals.warnings(pod, options)
-
-
-def _mode_warnings(options: Options) -> Iterator[str]:
-    """Warn about a time limit that only the sidecar of another mode applies."""
-    if options.mode == "native" and VARIABLES["deadline"] in options.environment:
-        yield (
-            f"{PREFIX}deadline has no effect: in mode native, the pod waits for its secrets without a limit; "
-            f"set activeDeadlineSeconds on a Job, or {PREFIX}mode: init"
-        )
-    if options.mode == "init" and options.environment.get(VARIABLES["max-staleness"], "0") != "0":
-        yield f"{PREFIX}max-staleness has no effect: in mode init, no sidecar keeps running to report it; use native"
-
-
 def _nested_mount_warnings(pod: Pod, options: Options) -> Iterator[str]:
     """Warn if another mount would be inside the secrets mount in an image whose /var/run is a link to /run.
 
@@ -258,17 +218,3 @@ def _nested_mount_warnings(pod: Pod, options: Options) -> Iterator[str]:
                     f"{mount['mountPath']} would be inside the read-only {options.path}; choose another path"
                 )
                 return
-
-
-def _sub_path_warnings(pod: Pod) -> Iterator[str]:
-    """Warn about a mount of one secret. It binds the current generation, which any change replaces and deletes."""
-    for container in pods.targets(pod, ()):
-        for mount in container.get("volumeMounts") or ():
-            sub_path = pods.resolve_path(mount.get("subPath") or mount.get("subPathExpr") or "")
-            is_part = sub_path.startswith(f"/{pods.FILES_DIRECTORY}/")
-            if mount["name"] == VOLUME and is_part:
-                yield (
-                    f"container {container['name']} mounts `subPath: {sub_path[1:80]}`: such a directory empties when "
-                    f"any secret changes, and a file is never updated; mount `subPath: {pods.FILES_DIRECTORY}`, or a "
-                    f"Secret volume with {PREFIX}{REPLACE_SECRETS}"
-                )

@@ -66,8 +66,8 @@ def parse(text: str) -> dict[str, Entrypoint]:
     return entrypoints
 
 
-def warnings(text: str, containers: Collection[str]) -> Iterator[str]:
-    """Yield a warning for each command that is valid, but probably not what was meant. Call parse() first."""
+def mistakes(text: str, containers: Collection[str]) -> Iterator[str]:
+    """Yield what is wrong with each command that can be parsed, but would run something else. Call parse() first."""
     for position, entry in enumerate(_entries(text)):
         subject = f"the command for {entry.container}" if entry.container else "the command"
         program = (*entry.entrypoint.command, *entry.entrypoint.default_args)[0]

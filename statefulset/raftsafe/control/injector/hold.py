@@ -16,7 +16,6 @@ from raftsafe.control.injector import pods, restart, verify
 from raftsafe.control.injector.annotations import PREFIX, Options
 
 _OPTION: Final = f"{PREFIX}verify: the hold"
-_RELOAD_REMEDY: Final = f"set {restart.NOTIFY}: restart, or remove hold=yes from the check"
 _PERIOD_SECONDS: Final = 10
 """Kubernetes' default. A longer period costs less, but a kubelet up to 1.34 that restarts takes a pod for unready until
 its next probe."""
@@ -64,8 +63,6 @@ def warnings(pod: pods.Pod, options: Options) -> Iterator[str]:
         yield f"{_OPTION} is not applied: the pod already has a container {pods.SIDECAR} without its readiness probe"
     elif restart.is_job(pod["metadata"]):
         yield f"{_OPTION} only keeps a pod out of its Services; a Job does its work whether or not it is Ready"
-    elif not restart.wants_restart(pod["metadata"].get("annotations")):
-        yield f"{_OPTION} applies only to pods that start, and running pods serve a new value; {_RELOAD_REMEDY}"
 
 
 def workload_warnings(kind: str, spec: Mapping[str, Any], pod: pods.Pod) -> Iterator[str]:

@@ -4,6 +4,7 @@ Both apply. In a conflict the raftsafe annotation wins, and a warning names what
 
 Each of *Vault's files* is a rendered file. A secret's *own files* are those that it gets without a rule. A pod with
 `raftsafe.io/render` has usually rewritten Vault's templates there, so Vault's files never replace one of its files.
+A Vault file that cannot be written denies the pod.
 """
 
 import json
@@ -58,9 +59,9 @@ def _merge(
         options = _merge_resources(options, translated[_RESOURCES], warnings)
     vault_files = [render_rules.parse(json.dumps([rule]))[0] for rule in json.loads(translated.get(_RENDER, "[]"))]
     if _RENDER in annotations and not options.only_referenced:
-        vault_files = _compatible_files(options, vault_files, namespace, warnings)
-    # A pod with more files is denied later.
-    vault_files[:MAX_RULES] = [_drop_unreadable_mode(pod, options, rule, warnings) for rule in vault_files[:MAX_RULES]]
+        vault_files = _compatible_files(options, vault_files, namespace)
+    for rule in vault_files[:MAX_RULES]:  # a pod with more files is denied later
+        _check_mode(pod, options, rule)
     environment = dict(options.environment)
     if vault_files:
         environment["SAFE_RENDER"] = render_rules.unparse((*options.rules, *vault_files))
@@ -126,10 +127,8 @@ def _limits_cover_requests(options: Options) -> bool:
     )
 
 
-def _compatible_files(
-    options: Options, files: list[RenderRule], namespace: str, warnings: list[str]
-) -> list[RenderRule]:
-    """Return the Vault files that can be added to the pod's rendered files, and add a warning for those that cannot."""
+def _compatible_files(options: Options, files: list[RenderRule], namespace: str) -> list[RenderRule]:
+    """Return the Vault files that the pod's rendered files do not include. Raises PodDenied for one that cannot be."""
     accepted: list[RenderRule] = []
     own_rules = (*options.rules, *render_rules.parse_env(options.environment.get("SAFE_ENV", "")).values())
     requested = set(options.secrets)
@@ -140,38 +139,36 @@ def _compatible_files(
         conflict = next(
             (existing for existing in (*own_rules, *accepted) if pods.overlap(existing.path, rule.path)), None
         )
-        if (
-            conflict
-            and conflict.path == rule.path
-            and secret in [qualified_name(name, namespace) for name in conflict.secrets]
-        ):
-            continue  # the same file in another format, as the warning about Go templates advises
+        if conflict and conflict.path == rule.path and _may_read(conflict, secret, namespace):
+            continue  # the same file in another format
         if conflict:
             cause = f"the rendered file {conflict.path} uses its path"
         elif requested and secret not in requested:
             cause = f"{secret} is not in {_SECRETS}"
         elif owner in requested if requested else names.is_secret(owner):
-            cause = f"it would replace the files of {owner}; to do that, add {rule.path}=json:{secret} to {_RENDER}"
+            cause = f"it would replace the files of {owner}, but {_RENDER} lacks {rule.path}=json:{secret}"
         elif len(own_rules) + len(accepted) >= MAX_RULES:
             cause = f"a pod has at most {MAX_RULES} rendered files"
         else:
             accepted.append(rule)
             continue
-        warnings.append(f"Vault's file {rule.path} is not written: {cause}")
+        raise PodDenied(f"Vault's file {rule.path} cannot be written: {cause}; change that, or remove its annotation")
     return accepted
 
 
-def _drop_unreadable_mode(pod: Pod, options: Options, rule: RenderRule, warnings: list[str]) -> RenderRule:
-    """Return the rule without its `agent-inject-perms` mode if the spec shows that no container could read the file."""
-    mode = rule.mode
+def _may_read(rule: RenderRule, secret: str, namespace: str) -> bool:
+    listed = [qualified_name(name, namespace) for name in rule.secrets]
+    return secret in listed or (not listed and rule.format == render_rules.TEMPLATE)
+
+
+def _check_mode(pod: Pod, options: Options, rule: RenderRule) -> None:
+    """Raise PodDenied if the spec shows that no container could read a file with its `agent-inject-perms` mode."""
     targets = pods.targets(pod, options.containers)
-    if mode is None or any(pods.user(pod, container) is None for container in targets):
-        return rule
+    if rule.mode is None or not targets or any(pods.user(pod, container) is None for container in targets):
+        return
     owner = pods.sidecar_user(pod, options)
-    if not all(pods.may_not_read(pod, options, container, mode, owner) for container in targets):
-        return rule
-    warnings.append(
-        f"Vault's file {rule.path} has mode {options.file_mode:04o}, because no container could read it with "
-        f"{mode:04o}; set {PREFIX}user to the application's user"
-    )
-    return rule._replace(mode=None)
+    if all(pods.may_not_read(pod, options, container, rule.mode, owner) for container in targets):
+        raise PodDenied(
+            f"no container could read Vault's file {rule.path} with mode {rule.mode:04o}; set {PREFIX}user to the "
+            "application's user"
+        )

@@ -31,6 +31,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from raftsafe.control.injector import (
+    backup_hooks,
     check_container,
     checks,
     gate,
@@ -41,8 +42,8 @@ from raftsafe.control.injector import (
     security_context,
     variables,
 )
-from raftsafe.control.injector.annotations import PREFIX, STATUS, Options, PodDenied
-from raftsafe.control.injector.pods import FILES_DIRECTORY, IDENTITY, SIDECAR, VOLUME, VOLUME_PATH, Container, Pod
+from raftsafe.control.injector.annotations import PREFIX, STATUS, Options, PartMissing
+from raftsafe.control.injector.pods import FILES_DIRECTORY, IDENTITY, SIDECAR, VOLUME, VOLUME_PATH, Pod
 from raftsafe.control.injector.sizing import late_resources, resources
 from raftsafe.control.injector.workloads import TOKEN_PATH, TOKEN_VOLUME
 from raftsafe.install.installation import DELIVERY_AUDIENCE
@@ -107,7 +108,8 @@ def patch(pod: Pod, options: Options, injector: InjectorSettings) -> list[Operat
     operations += mesh_operations
     pull_secrets = [{"name": name} for name in injector.pull_secrets]
     operations += _add_missing("/spec/imagePullSecrets", pod["spec"].get("imagePullSecrets"), pull_secrets)
-    operations += set_metadata(pod, "annotations", {**mesh_annotations, STATUS: "injected"})
+    hooks = backup_hooks.changed_annotations(pod, options)
+    operations += set_metadata(pod, "annotations", {**mesh_annotations, **hooks, STATUS: "injected"})
     operations += set_metadata(pod, "labels", {INJECTED: "true"})
     return operations
 
@@ -143,7 +145,7 @@ def _base_container(pod: Pod, options: Options, injector: InjectorSettings) -> O
     """Return the fields that the injected containers share. Raises PodDenied if a template cannot be read."""
     access = pod_files.plan_access(pod, options)
     if access.denials and pods.sidecar(pod) is None:
-        raise PodDenied(access.denials[0])
+        raise PartMissing(access.denials[0])
     settings = _environment(options, injector) | access.settings
     pod_fields = {"SAFE_POD": "metadata.name"}
     if route.VARIABLE in settings:
@@ -270,6 +272,7 @@ def _patch_applications(pod: Pod, options: Options, shifted: int) -> list[Operat
     receivers = set(map(id, pods.targets(pod, options.containers)))
     mount = {"name": VOLUME, "mountPath": options.path, "subPath": FILES_DIRECTORY, "readOnly": True}
     rules = variables.ContainerRules(pod, options)
+    with_backup_hook = set(backup_hooks.containers(pod).values())
     checker = check_container.name_in(options)
     for kind, offset in (("initContainers", shifted), ("containers", 0)):
         for position, container in enumerate(pod["spec"].get(kind) or ()):
@@ -279,9 +282,12 @@ def _patch_applications(pod: Pod, options: Options, shifted: int) -> list[Operat
             operations += _add_missing(f"{path}/volumeMounts", container.get("volumeMounts"), [mount])
             if container["name"] == checker and not check_container.sees_trial_file(container, options):
                 operations.append({"op": "add", "path": f"{path}/volumeMounts/-", "value": check_container.TRIAL_MOUNT})
-            if command := variables.wrap_command(pod, container, options, _files_path(container, options), rules):
-                operation = "replace" if "command" in container else "add"
-                operations.append({"op": operation, "path": f"{path}/command", "value": command})
+            changed = variables.changed_fields(container, options, rules, container["name"] in with_backup_hook)
+            for key, value in changed.items():
+                if key == "volumeMounts":
+                    operations += ({"op": "add", "path": f"{path}/{key}/-", "value": each} for each in value)
+                else:
+                    operations.append({"op": "add", "path": f"{path}/{key}", "value": value})
     return operations
 
 
@@ -309,17 +315,6 @@ def _set_mesh_user(pod: Pod, options: Options) -> list[Operation]:
         and pods.is_injected(container)
         and (context := container.get("securityContext") or {}).get("runAsUser") != user
     ]
-
-
-def _files_path(container: Container, options: Options) -> str:
-    """Return the directory in which a container sees the files, or "" if it mounts only a part of them."""
-    # A container may mount the volume itself. Otherwise it gets the usual mount, at `options.path`.
-    existing = [mount for mount in container.get("volumeMounts") or () if mount["name"] == VOLUME]
-    for mount in existing:
-        sub_path = (mount.get("subPathExpr") or mount.get("subPath") or "").strip("/")
-        if sub_path in ("", FILES_DIRECTORY):
-            return str(mount["mountPath"]).rstrip("/") + ("" if sub_path else f"/{FILES_DIRECTORY}")
-    return "" if existing else options.path
 
 
 def set_metadata(pod: Pod, section: str, wanted: Mapping[str, str]) -> list[Operation]:

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from raftsafe.control.injector import pods
-from raftsafe.control.injector.annotations import PREFIX, Options, check_growth
+from raftsafe.control.injector.annotations import PREFIX, VARIABLES, Options, check_growth
 from raftsafe.control.injector.pods import Container, Pod
 from raftsafe.sidecar.settings import notify_rule, render_rules
 from raftsafe.sidecar.settings.render_rules import RenderRule
@@ -55,6 +55,8 @@ class FileAccess:
     warnings: list[str] = field(default_factory=list)
     denials: list[str] = field(default_factory=list)
     """The reasons why the pod could never start."""
+    mistakes: list[str] = field(default_factory=list)
+    """The reasons why the sidecar could never send its signal."""
     mount_paths: dict[tuple[str, str], str] = field(default_factory=dict)
     """The sidecar's path for each copied mount, by the original's container name and mountPath."""
 
@@ -149,6 +151,17 @@ def plan_access(pod: Pod, options: Options) -> FileAccess:
     return access
 
 
+def unapplied_annotations(pod: Pod, options: Options) -> Iterator[str]:
+    """Yield the annotations, without their prefix, that differ from the settings of a sidecar that the pod has."""
+    if sidecar := next(filter(pods.is_ours, pods.containers(pod)), None):
+        present = {entry["name"]: entry.get("value", "") for entry in sidecar.get("env") or ()}
+        wanted = {**options.environment, **plan_access(pod, options).settings}
+        for name, variable in VARIABLES.items():
+            is_annotated = PREFIX + name in (pod["metadata"].get("annotations") or {})
+            if is_annotated and variable in wanted and present.get(variable) != pods.escape(wanted[variable]):
+                yield name
+
+
 def template_volumes(options: Options) -> list[dict[str, Any]]:
     """Return the volume for templates from ConfigMaps, if there are any.
 
@@ -194,9 +207,7 @@ def _mount_template(pod: Pod, options: Options, rule: RenderRule, access: FileAc
 
 
 def _mount_pid_file(pod: Pod, options: Options, path: str, access: FileAccess, volumes: _Volumes) -> str:
-    """Add the mount for a pid file, or a warning, to `access`, and return the sidecar's path for it. A pod starts
-    without this file, so it is never denied.
-    """
+    """Add the mount for a pid file, or a mistake, to `access`, and return the sidecar's path for it."""
     subject = f"{PREFIX}notify: the pid file {path[:100]}"
     writable = [
         candidate
@@ -219,7 +230,7 @@ def _mount_pid_file(pod: Pod, options: Options, path: str, access: FileAccess, v
         )
         if not cause:
             return _add_mount(source, access)
-    access.warnings.append(f"{subject} {cause}, so no signal is sent; use an emptyDir, or name the process")
+    access.mistakes.append(f"annotation {subject} {cause}, so no signal is sent; use an emptyDir, or name the process")
     return path
 
 

@@ -34,6 +34,8 @@ START_LAUNCHER: Final = (f"{LAUNCHER_DIRECTORY}/{VARIABLES}/{ENV_PROGRAM}", "--s
 """What precedes the command of a container with replaced variables; see install/images/safe-env.c."""
 PROBE_LAUNCHER: Final = (START_LAUNCHER[0], "--exec", LAUNCHER_DIRECTORY)
 """What precedes the commands of its probes and hooks."""
+OWN_VARIABLES: Final = "RAFTSAFE_OWN_VARIABLES"
+"""Tells the launcher for `raftsafe.io/env` which variables to leave alone."""
 PROBES: Final = ("startupProbe", "readinessProbe", "livenessProbe")
 HOOKS: Final = ("postStart", "preStop")
 IDENTITY: Final = "raftsafe-identity"

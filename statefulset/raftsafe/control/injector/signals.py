@@ -1,4 +1,4 @@
-"""Warns about a `signal` notification that the pod's spec shows cannot arrive. Pure.
+"""Finds the reasons in a pod's spec why a `signal` notification cannot arrive. Pure.
 
 The sidecar has to see the process and, because it has no capabilities, run as the same user (kill(2)). The runtime's
 default AppArmor profile also lets it signal only processes that have the same profile.
@@ -15,14 +15,14 @@ _APPARMOR_ANNOTATION: Final = "container.apparmor.security.beta.kubernetes.io/"
 _ANNOTATED_TYPES: Final = {"unconfined": "Unconfined", "runtime": "RuntimeDefault", "localhost": "Localhost"}
 
 
-def warnings(pod: Pod, options: Options) -> Iterator[str]:
-    """Yield a warning for each reason why the signal cannot arrive, with the change to the pod that corrects it."""
+def mistakes(pod: Pod, options: Options) -> Iterator[str]:
+    """Yield each reason why the signal cannot arrive, with the change to the pod that corrects it."""
     sidecar_user = _sidecar_user(pod, options)
     receivers = _receivers(pod, options)
     users = [pods.user(pod, container) for container in receivers]
     if not pod["spec"].get("shareProcessNamespace") and not pod["spec"].get("hostPID"):
-        text = f"{PREFIX}notify: a signal cannot reach another container; add `shareProcessNamespace: true` to the "
-        text += "pod's spec"
+        text = f"annotation {PREFIX}notify: a signal cannot reach another container; add "
+        text += "`shareProcessNamespace: true` to the pod's spec"
         # A user of None is decided by the container's image, so it may or may not be the sidecar's.
         if None in users and sidecar_user not in users and options.user is None:
             text += (
@@ -32,14 +32,14 @@ def warnings(pod: Pod, options: Options) -> Iterator[str]:
         yield text
     if users and None not in users and sidecar_user not in users:
         yield (
-            f"{PREFIX}notify: the sidecar runs as user {sidecar_user} and cannot signal container "
+            f"annotation {PREFIX}notify: the sidecar runs as user {sidecar_user} and cannot signal container "
             f'{receivers[0]["name"]}, which runs as user {users[0]}; add the annotation `{PREFIX}user: "{users[0]}"`'
         )
-    yield from _apparmor_warnings(pod, receivers)
 
 
-def _apparmor_warnings(pod: Pod, receivers: list[Container]) -> Iterator[str]:
+def warnings(pod: Pod, options: Options) -> Iterator[str]:
     """Warn if the sidecar has the default profile and no receiver has. What a Localhost profile allows is unknown."""
+    receivers = _receivers(pod, options)
     sidecar = pods.sidecar(pod) or {"name": pods.SIDECAR}
     types = [_apparmor_type(pod, container) for container in receivers]
     if types and "RuntimeDefault" not in types and _apparmor_type(pod, sidecar) == "RuntimeDefault":

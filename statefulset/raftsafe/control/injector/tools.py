@@ -1,30 +1,18 @@
-"""Warns about other tools whose annotations show that they rely on a replaced Secret or its variables. Pure.
+"""Warns about other tools whose annotations show that they rely on a replaced Secret. Pure.
 
 A tool that only adds references to the pod needs no warning, because those are replaced like the pod's own. Nor does
 Datadog's `%%env_NAME%%`, which is a variable of the agent.
 """
 
 import fnmatch
-import json
-import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from raftsafe.control.injector import restart
 from raftsafe.control.injector.annotations import list_items
-from raftsafe.control.injector.pods import PROBE_LAUNCHER, Container, Pod
+from raftsafe.control.injector.pods import Pod
 
-_VELERO_HOOKS: Final = ("hook.backup", "pre.hook.backup", "post.hook.backup", "post.hook.restore")
-_EXEC_ANNOTATIONS: Final = {
-    **{f"{hook}.velero.io/command": f"{hook}.velero.io/container" for hook in _VELERO_HOOKS},
-    "k8up.io/backupcommand": "k8up.io/backupcommand-container",
-    "k8up.syn.tools/backupcommand": "k8up.syn.tools/backupcommand-container",
-}
-"""For each annotation with a command, the one that names its container. The default is the pod's first."""
-_COMMAND_WORD: Final = re.compile(r"""[^\s\[\],"']+""")
-_NEED_NO_VARIABLES: Final = frozenset({"cat", "cp", "echo", "fsfreeze", "mv", "rm", "sleep", "sync", "tar", "touch"})
-"""Any other program may read a variable that its command does not name, as pg_dump does."""
 _API_READERS: Final = {
     "ad.datadoghq.com/": re.compile(r"ENC\[k8s_secret@([\w%-]+)/([\w.-]+)/"),
     "co.elastic.": re.compile(r"\$\{kubernetes(?:_secrets)?\.([\w-]+)\.([\w-]+)\."),
@@ -40,29 +28,6 @@ _RELOADER_EXCLUDED: Final = "secrets.exclude.reloader.stakater.com/reload"
 _MAX_WILDCARDS: Final = 32
 _MAX_NAME_CHARS: Final = 253
 _WAVE: Final = "wave.pusher.com/update-on-config-change"
-
-
-def exec_commands(pod: Pod, container: Container) -> dict[str, str]:
-    """Return the commands that backup tools execute in the container, by annotation."""
-    annotations = pod["metadata"].get("annotations") or {}
-    first = (pod["spec"].get("containers") or [{}])[0].get("name")
-    return {
-        key: annotations[key]
-        for key, selector in _EXEC_ANNOTATIONS.items()
-        if annotations.get(key) and (annotations.get(selector) or first) == container["name"]
-    }
-
-
-def exec_warnings(pod: Pod, container: Container, has_launcher: bool) -> Iterator[str]:
-    """Yield a warning for each backup command that lacks the container's launcher, or uses one that is not there."""
-    for key, command in exec_commands(pod, container).items():
-        words = _COMMAND_WORD.findall(command) or [""]
-        is_prefixed = tuple(words[: len(PROBE_LAUNCHER)]) == PROBE_LAUNCHER
-        if is_prefixed and not has_launcher:
-            yield f"{key} fails: container {container['name']} has no replaced variables; remove the safe-env prefix"
-        elif has_launcher and not is_prefixed and posixpath.basename(words[0]) not in _NEED_NO_VARIABLES:
-            form = f"{json.dumps(PROBE_LAUNCHER)[:-1]}, ...]" if ".velero.io/" in key else " ".join(PROBE_LAUNCHER)
-            yield f"{key} runs without the replaced variables of container {container['name']}; start it with {form}"
 
 
 def reader_warnings(pod: Pod, namespace: str, replaced: Collection[str]) -> Iterator[str]:

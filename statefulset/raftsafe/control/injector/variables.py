@@ -6,22 +6,27 @@ command. No value is therefore in the pod's spec, which the API server, the kube
 A *rule* says which variables a container gets. The annotation may have one for each named container, and one for all
 containers. The *targets* are the containers that get the files.
 
-If several items set one variable, the first in this order wins: a single field, a whole secret, a wildcard, and a
-wildcard from another namespace. Between two wildcards of the same kind, the later one wins. Each overrides a variable
-of the container's spec. A wildcard from another namespace skips names that are well known to be dangerous.
+If several sources set one variable, the first in this order wins: a single field, the container's `env`, a whole
+secret, a wildcard, the container's `envFrom`, and its image. Between two wildcards, the later one wins. A wildcard
+therefore acts like a last entry of `envFrom`.
+
+Probes and hooks get the values with which the container has started, from a copy that the launcher saves.
 
 A container reads the values at each start. It cannot start if a value is not text, or exceeds Linux's limit of 128 KiB.
 """
 
+import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from typing import Final
 
-from raftsafe.control.injector import commands, pods, tools
-from raftsafe.control.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PodDenied
+from raftsafe.control.injector import commands, pods
+from raftsafe.control.injector.annotations import PREFIX, REPLACE_SECRETS, Options, PartMissing, PodDenied
 from raftsafe.control.injector.pods import Container, Pod
 from raftsafe.control.injector.prefixes import Prefixes
 from raftsafe.control.injector.replacement import environment
+from raftsafe.model.kube.documents import MutableDocument
+from raftsafe.model.kube.pods import replacement_of
 from raftsafe.sidecar.settings import render_rules
 from raftsafe.sidecar.settings.render_rules import RenderRule
 
@@ -29,9 +34,9 @@ _NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]*")
 """Matches the variable names that a field can get. A reference such as `$(date)` is meant for a shell."""
 _SERVICE_VARIABLE: Final = re.compile(r".+_SERVICE_(HOST|PORT(_.+)?)|.+_PORT_[0-9]+_(TCP|UDP|SCTP)(_.+)?")
 """Variables that the kubelet adds itself."""
-_SHELL_REFERENCE: Final = re.compile(r"\$\{?([A-Za-z_][A-Za-z0-9_]*)")
-_ASSIGNMENT: Final = re.compile(r"\b(\w++)=(?![\"']?\$\{?\1\b)")
-"""Matches where a script sets a variable, unless to its own value."""
+_COPY_DIRECTORY: Final = f"{pods.LAUNCHER_DIRECTORY}/env"
+"""Where the launcher saves a container's variables; see install/images/safe-env.c, also for the marks in paths."""
+HOOK_MARK: Final = "/."
 _MAX_SUGGESTED_CONTAINERS: Final = 16
 
 
@@ -42,6 +47,10 @@ class ContainerRules:
         self.by_container = _rules(options)
         self.is_injected = pods.sidecar(pod) is not None
         self._entrypoints = options.entrypoint
+        self._path = options.path
+        self._named = {
+            rule.path: {item.name for item in rule.variables if item.name} for rule in self.by_container.values()
+        }
         self._applications = {container["name"] for container in pods.applications(pod)}
 
     def of(self, container: Container) -> RenderRule | None:
@@ -60,6 +69,30 @@ class ContainerRules:
         is_added_later = self.is_injected and not container.get("command") and not is_named
         return self.of(container) is not None and not is_added_later
 
+    def named(self, container: Container) -> Set[str]:
+        """Return the variables whose names the container's rule gives."""
+        return self._named[rule.path] if (rule := self.of(container)) else frozenset()
+
+    def has_wildcard(self, container: Container) -> bool:
+        """Return whether a secret's fields decide the names of some of its variables."""
+        rule = self.of(container)
+        return rule is not None and (not rule.variables or len(rule.variables) > len(self.named(container)))
+
+    def files_path(self, container: Container) -> str:
+        """Return the directory in which a target sees the files. Raises PodDenied if it mounts only a part of them."""
+        # A container may mount the volume itself. Otherwise it gets the usual mount.
+        existing = [mount for mount in container.get("volumeMounts") or () if mount["name"] == pods.VOLUME]
+        for mount in existing:
+            sub_path = (mount.get("subPathExpr") or mount.get("subPath") or "").strip("/")
+            if sub_path in ("", pods.FILES_DIRECTORY):
+                return posixpath.normpath(posixpath.join(mount["mountPath"], "" if sub_path else pods.FILES_DIRECTORY))
+        if existing:
+            raise PodDenied(
+                f"annotation {PREFIX}env: container {container['name']} mounts only part of the secrets volume; "
+                "remove that mount, or mount `subPath: files` too"
+            )
+        return self._path
+
 
 def check(pod: Pod, options: Options) -> None:
     """Raise PodDenied if `env` names an unknown container, or one that has no command or cannot read the files."""
@@ -67,7 +100,7 @@ def check(pod: Pod, options: Options) -> None:
     targets = pods.targets(pod, options.containers)
     missing = sorted(rules.by_container.keys() - {render_rules.ALL_CONTAINERS} - {target["name"] for target in targets})
     if missing and not options.is_for_chart:
-        raise PodDenied(
+        raise PartMissing(
             f"annotation {PREFIX}env: this pod has no container {', '.join(missing)} that receives the files; "
             f"{render_rules.NAMING_HINT}"
         )
@@ -102,40 +135,38 @@ def _check_readable(pod: Pod, options: Options, container: Container, sidecar_us
         )
 
 
-def warnings(pod: Pod, options: Options) -> Iterator[str]:
-    """Yield a warning wherever a container seems to expect a variable or a capability that it does not get."""
+def mistakes(pod: Pod, options: Options, namespace: str) -> Iterator[str]:
+    """Yield each rule that trusts another namespace, and each reference that cannot get a secret's value."""
     rules = ContainerRules(pod, options)
-    yield from _capability_warnings(pod, options, rules)
-    named = {rule.path: _named_variables(rule) for rule in rules.by_container.values()}
-    for container in pods.targets(pod, options.containers):
-        if (rule := rules.of(container)) is None or not commands.has_command(container, options):
-            continue
-        if unexpanded := sorted(_unexpanded_references(container, named[rule.path])):
+    for rule in rules.by_container.values():
+        try:
+            render_rules.check_foreign_fields(rule, namespace)
+        except ValueError as error:
+            yield f"annotation {PREFIX}env: {error}"
+    replaced = replacement_of(options.environment) if rules.by_container else None
+    for container in filter(rules.wraps, pods.targets(pod, options.containers)):
+        prefixes = [source.get("prefix") or "" for source in container.get("envFrom") or ()]
+        sources = replaced.containers.get(container["name"], ()) if replaced else ()
+        prefixes += (source.name for source in sources if source.secret and not source.key)
+        if unexpanded := _unexpanded_references(container, rules, Prefixes(prefixes)):
+            name = min(unexpanded)[:100]
             yield (
-                f"{PREFIX}env: {', '.join(f'$({name})' for name in unexpanded)} in container {container['name']} gets "
-                "no value from a secret: the kubelet expands it before the container starts; let a shell expand $NAME"
-            )
-        if unset := sorted(named[rule.path] & _probe_variables(pod, container)):
-            yield (
-                f"{PREFIX}env: a probe or hook of container {container['name']} reads {', '.join(unset)}, which only "
-                f"the container's command gets from the secret; read its file, or use {PREFIX}{REPLACE_SECRETS}"
+                f"annotation {PREFIX}env: $({name}) in container {container['name']} gets no value from a secret, "
+                f"because the kubelet expands it before the container starts; let a shell expand ${name}, or use a "
+                f"secretKeyRef with {PREFIX}{REPLACE_SECRETS}. If the text is meant literally, write $$({name})"
             )
 
 
-def _named_variables(rule: RenderRule) -> set[str]:
-    """Return the variables that the rule names. Those of a whole secret are unknown here."""
-    return {variable.name for variable in rule.variables if variable.name}
-
-
-def _unexpanded_references(container: Container, named: set[str]) -> set[str]:
+def _unexpanded_references(container: Container, rules: ContainerRules, prefixes: Prefixes) -> set[str]:
     """Return the variables that the container references as `$(NAME)`, and that its rule names or may be meant to set.
 
-    The kubelet expands references before the container has its secrets.
+    `prefixes` are those of its `envFrom`.
     """
     referenced = {name for text in pods.expanded_texts(container) for name in pods.references(text)}
-    unexpanded = referenced & named
-    # Any other name that looks like a variable, and that nothing else can provide, is probably meant for a secret too.
-    prefixes = Prefixes(source.get("prefix") or "" for source in container.get("envFrom") or ())
+    unexpanded = referenced & rules.named(container)
+    if not rules.has_wildcard(container):
+        return unexpanded
+    # Any other name that looks like a variable, and that nothing else can provide, is meant for a secret too.
     return unexpanded | {
         name
         for name in referenced - {entry["name"] for entry in container.get("env") or ()}
@@ -143,40 +174,59 @@ def _unexpanded_references(container: Container, named: set[str]) -> set[str]:
     }
 
 
-def _probe_variables(pod: Pod, container: Container) -> set[str]:
-    """Return the variables that a shell in one of the container's probes or hooks would read."""
-    scripts = [" ".join(action["command"]) for action in pods.exec_actions(container)]
-    scripts += tools.exec_commands(pod, container).values()
-    # A script may set the variable itself, for example from the secret's file.
-    unassigned = (set(_SHELL_REFERENCE.findall(script)).difference(_ASSIGNMENT.findall(script)) for script in scripts)
-    return set().union(*unassigned)
+def launcher(container: Container, rules: ContainerRules, mark: str = "") -> list[str]:
+    """Return the words that give a command of the container its variables, or [] if it has none. They are not escaped.
 
-
-def wrap_command(
-    pod: Pod, container: Container, options: Options, files_path: str, rules: ContainerRules | None = None
-) -> list[str]:
-    """Return the container's command, prefixed with the program that loads its variables, or [] for no change.
-
-    `files_path` is where the container sees the files, or "" if it does not. Call `check` first. Raises PodDenied.
+    `mark` tells the launcher what kind of command follows. Raises PodDenied.
     """
-    rules = rules or ContainerRules(pod, options)
-    rule = rules.of(container) if rules.wraps(container) else None
-    if rule is None or (command := commands.command_of(container, options)) is None:
+    if (rule := rules.of(container)) is None or not rules.wraps(container):
         return []
-    # The launcher for replaced Secrets stays first, so that this one overrides its variables.
+    files_path = rules.files_path(container)
+    return [f"{files_path}/{render_rules.ENV_PROGRAM}", f"{files_path}{mark}/{rule.path}"]
+
+
+def changed_fields(container: Container, options: Options, rules: ContainerRules, has_backup_hook: bool) -> Container:
+    """Return the fields that a target needs for its variables, with their new values.
+
+    Its `volumeMounts` are only those to add. Call `check` first. Raises PodDenied.
+    """
+    if not rules.wraps(container) or (command := commands.command_of(container, options)) is None:
+        return {}
+    wanted = pods.deep_copy(container)
+    # The original command is not escaped, so the kubelet expands it as it would without injection.
+    wanted["command"] = _with_launcher(command, list(map(pods.escape, launcher(container, rules))))
+    for kind in (*pods.PROBES, *pods.HOOKS):
+        for action in pods.exec_actions(wanted, [kind]):
+            words = launcher(container, rules, "/./." if kind == "livenessProbe" else HOOK_MARK)
+            is_expanded = kind in pods.PROBES
+            action["command"] = _with_launcher(action["command"], [*map(pods.escape, words)] if is_expanded else words)
+    if rules.has_wildcard(container):
+        _list_own_variables(wanted, rules.named(container))
+    changed = {key: value for key, value in wanted.items() if container.get(key) != value}
+    has_copy = any(mount["mountPath"] == _COPY_DIRECTORY for mount in container.get("volumeMounts") or ())
+    if not has_copy and (has_backup_hook or pods.exec_actions(container)):
+        # The kubelet creates this directory, and every user can write to it.
+        mount = {"name": pods.VOLUME, "mountPath": _COPY_DIRECTORY, "subPath": f"started/{container['name']}"}
+        changed["volumeMounts"] = [mount]
+    return changed
+
+
+def _with_launcher(command: list[str], launcher: list[str]) -> list[str]:
+    # The launcher for replaced Secrets stays first, so that this one sees its variables.
     first = len(pods.START_LAUNCHER) if command[:1] == [pods.START_LAUNCHER[0]] else 0
     # A command that has the program was wrapped in an earlier review. Another webhook may have prefixed it since.
-    searched = command[first:] if options.is_for_chart else command[:1]
-    if any(word.endswith(f"/{render_rules.ENV_PROGRAM}") for word in searched):
-        return []
-    if not files_path:
-        raise PodDenied(
-            f"annotation {PREFIX}env: container {container['name']} mounts only part of the secrets volume; remove "
-            "that mount, or mount `subPath: files` too"
-        )
-    launcher = (pods.escape(f"{files_path}/{name}") for name in (render_rules.ENV_PROGRAM, rule.path))
-    # The original command is not escaped, so the kubelet expands it as it would without injection.
+    if any(word.endswith(f"/{render_rules.ENV_PROGRAM}") for word in command[first:]):
+        return command
     return [*command[:first], *launcher, *command[first:]]
+
+
+def _list_own_variables(container: MutableDocument, named: Set[str]) -> None:
+    """Tell the launcher which variables the container's `env` sets. It cannot tell them from those of the image."""
+    entries = container.get("env") or []
+    names = {entry["name"] for entry in entries if not environment.is_marker(entry["name"])} - named
+    if names:
+        listed = {"name": pods.OWN_VARIABLES, "value": pods.escape("".join(f"{name}=" for name in sorted(names)))}
+        container["env"] = [*(entry for entry in entries if entry["name"] != pods.OWN_VARIABLES), listed]
 
 
 def _rules(options: Options) -> dict[str, RenderRule]:
@@ -184,19 +234,21 @@ def _rules(options: Options) -> dict[str, RenderRule]:
     return render_rules.parse_env(options.environment.get("SAFE_ENV", ""))
 
 
-def _capability_warnings(pod: Pod, options: Options, rules: ContainerRules) -> Iterator[str]:
+def warnings(pod: Pod, options: Options) -> Iterator[str]:
     """Warn about each container whose program cannot get its file capabilities behind the launcher.
 
     Starting the launcher empties the permitted set of a user other than root, and with no_new_privs, no later program
     gains any (capabilities(7)). Such a container adds a capability only for a file that has it.
     """
+    rules = ContainerRules(pod, options)
     with_rule = {container["name"] for container in pods.targets(pod, options.containers) if rules.of(container)}
-    replaced = {name: name for name in options.replace_secrets}
+    replaced = replacement_of(options.environment)
+    launched = with_rule.union(replaced.containers if replaced else ())
     for container in pods.containers(pod):
         context = container.get("securityContext") or {}
         added = (context.get("capabilities") or {}).get("add") or []
         is_lost = added and context.get("allowPrivilegeEscalation") is False and pods.user(pod, container) != 0
-        if is_lost and (container["name"] in with_rule or environment.needs_launcher(container, replaced)):
+        if is_lost and container["name"] in launched:
             yield (
                 f"container {container['name']} gets secrets as variables, so unless it runs as root, its program "
                 f"loses file capabilities such as {str(added[0])[:30]}; if it needs them, mount the secrets as files "

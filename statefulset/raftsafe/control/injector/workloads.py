@@ -1,15 +1,15 @@
 """Predicts the pod that the injector would receive for a workload, and finds annotations that cannot reach it. Pure.
 
 A pod differs from its template: the workload's controller, the API server's defaults and the built-in admission plugins
-change it before any webhook is called. This module repeats the changes that affect a warning. It cannot know what other
-webhooks add.
+change it before any webhook is called. This module repeats the changes that affect the answer. It cannot know what
+other webhooks add.
 """
 
 import difflib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from raftsafe.control.injector import amounts, hold, implied, restart, tools
+from raftsafe.control.injector import amounts, hold, implied, pods, restart, tools
 from raftsafe.control.injector.annotations import INJECT, KNOWN, PREFIX, STATUS
 from raftsafe.control.injector.pods import Pod, deep_copy
 from raftsafe.control.injector.replacement import environment, volumes
@@ -36,22 +36,33 @@ def predict_pod(kind: str, workload: Mapping[str, Any], policies: Iterable[Mappi
     return {"metadata": metadata, "spec": spec}
 
 
-def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
-    """Yield a warning for annotations that have no effect because of where they are, or of how pods are updated."""
+def mistakes(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
+    """Yield each reason why the webhook would never see annotations that are meant for the pods."""
     annotations = pod["metadata"].get("annotations") or {}
-    inject = annotations.get(INJECT, (pod["metadata"].get("labels") or {}).get(INJECT))
-    template = ".".join(template_path(kind))
+    inject = _inject(pod)
+    place = ".".join((*template_path(kind), "metadata", "annotations"))
+    if inject == "false":
+        return
     if misplaced := _own_settings(workload) - annotations.keys() - ({INJECT} if inject else set()):
-        yield f"no effect on the {kind} itself; move to {template}.metadata.annotations: {', '.join(sorted(misplaced))}"
-    if inject is None:
-        yield from _mistyped_inject(pod)
-    if inject is None and (ignored := _POD_ANNOTATIONS & annotations.keys()):
-        yield f'no effect without `{INJECT}: "true"` in {template}.metadata.annotations: {", ".join(sorted(ignored))}'
-    if inject == "true":
-        yield from _update_warnings(kind, workload, implied.with_restart(pod))
+        yield f"no effect on the {kind} itself; move to {place}: {', '.join(sorted(misplaced))}"
+    if inject is not None or pods.sidecar(pod):  # a sidecar that is added by hand needs no webhook
+        return
+    yield from _mistyped_inject(pod)
+    if ignored := sorted(_POD_ANNOTATIONS.intersection(key for key, text in annotations.items() if text)):
+        yield f'no effect without `{INJECT}: "true"` in {place}; add that, or remove: {", ".join(ignored)}'
 
 
-def _update_warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
+def _inject(pod: Pod) -> str | None:
+    metadata = pod["metadata"]
+    value: str | None = {**(metadata.get("labels") or {}), **(metadata.get("annotations") or {})}.get(INJECT)
+    return value
+
+
+def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
+    """Yield a warning for each way in which the updates of the workload's pods may not be what its author expects."""
+    if _inject(pod) != "true":
+        return
+    pod = implied.with_restart(pod)
     updates_on_delete = (workload["spec"].get("updateStrategy") or {}).get("type") == "OnDelete"
     if updates_on_delete and restart.wants_restart(pod["metadata"].get("annotations")):
         yield (
@@ -84,8 +95,9 @@ def _own_settings(workload: Mapping[str, Any]) -> set[str]:
     found: set[str] = set()
     for owner in (workload, workload["spec"].get("jobTemplate") or {}):
         metadata = owner.get("metadata") or {}
-        found |= _POD_ANNOTATIONS.intersection(metadata.get("annotations") or ())
-        found |= {INJECT}.intersection(metadata.get("labels") or ())
+        if _inject({"metadata": metadata}) != "false":
+            found |= _POD_ANNOTATIONS.intersection(metadata.get("annotations") or ())
+            found |= {INJECT}.intersection(metadata.get("labels") or ())
     return found
 
 

@@ -5,7 +5,9 @@
  * command line, where everybody could read them. The injector puts this before the command of a container.
  *
  * The first form is for raftsafe.io/env. FILE has each variable as NAME=value and a NUL, like /proc/PID/environ. A
- * variable of the same name is replaced.
+ * variable of the same name is replaced, unless OWN lists it. A `/.` before the name of FILE marks a probe or a hook,
+ * and `/./.` a liveness probe. If the container has the directory of COPY, its command saves FILE there for them.
+ * A launcher of any release can run this form, because an installation may pin the sidecar's image.
  *
  * The second form is for raftsafe.io/replace-secrets, and finishes what the kubelet would have done with the Secrets;
  * statefulset/raftsafe/control/injector/replacement/environment.py explains the positions, markers and placeholders, and
@@ -13,8 +15,8 @@
  * variable of a secret, and `POSITION NAME` and a NUL where the pod's spec overrides one, ordered by position. --start
  * is for the container's command, and saves a copy. --exec is for its probes and hooks, and reads that copy.
  *
- * A DIRECTORY that ends in `/.` marks a liveness probe, which passes if its command is not installed. Without the
- * launcher, the runtime could not start that probe, and the kubelet would ignore it instead of killing the container.
+ * A DIRECTORY that ends in `/.` marks a liveness probe too. Such a probe passes if its command is not installed. Without
+ * the launcher, the runtime could not start it, and the kubelet would ignore it instead of killing the container.
  *
  * It is in memory for a moment only: the command takes its place, process number included. Built as a static program,
  * since images of applications may hold nothing else.
@@ -23,6 +25,7 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <limits.h>
 #include <search.h>
 #include <stdlib.h>
@@ -34,6 +37,10 @@
 #define SHADOW MARKER "0_"
 #define PLACEHOLDER_START "<raftsafe:"
 #define PLACEHOLDER_END ":raftsafe>"
+#define OWN "RAFTSAFE_OWN_VARIABLES" /* each name is followed by =, which no name contains */
+#ifndef COPY
+#define COPY "/.raftsafe/env/values"
+#endif
 
 extern char **environ;
 
@@ -57,6 +64,7 @@ struct name {
     char **slot; /* in `environment`, or NULL */
     int is_listed; /* as a shadow, by the webhook */
     char *shadow;
+    int is_own; /* by OWN */
 };
 
 static void *names;        /* a tree, for tsearch(3) */
@@ -170,19 +178,6 @@ static void set_variable(char *variable)
     if (!name->slot)
         name->slot = environment + environment_size++;
     *name->slot = variable;
-}
-
-static void set_from_file(const char *path)
-{
-    struct text variables = read_records(path);
-    reserve_environment(variables);
-    for (char **each = environ; *each; each++)
-        set_variable(*each);
-    FOR_EACH_RECORD(variable, variables) {
-        if (*variable == '=' || !strchr(variable, '='))
-            fail(125, path, "it does not hold variables");
-        set_variable(variable);
-    }
 }
 
 /* Splits a position and one separator from the name that follows. Returns the name, or NULL if there is no position. */
@@ -363,6 +358,27 @@ static int is_from_this_run(const char *path)
     return !stat(path, &saved) && saved.st_mtim.tv_sec == created.tv_sec && saved.st_mtim.tv_nsec == created.tv_nsec;
 }
 
+static void set_from_file(const char *path, int is_start)
+{
+    struct text variables = read_records(!is_start && is_from_this_run(COPY) ? COPY : path);
+    if (is_start && !access(dirname(join(COPY, "")), F_OK))
+        save(COPY, variables);
+
+    for (char *own = getenv(OWN), *end; own && (end = strchr(own, '=')); own = end + 1)
+        name_of(own)->is_own = 1;
+    reserve_environment(variables);
+    for (char **each = environ; *each; each++)
+        if (!after(*each, OWN "="))
+            set_variable(*each);
+    FOR_EACH_RECORD(variable, variables) {
+        if (*variable == '=' || !strchr(variable, '='))
+            fail(125, path, "it does not hold variables");
+        struct name *name = name_of(variable);
+        if (!name->is_own || !name->slot) /* an optional reference may have set nothing */
+            set_variable(variable);
+    }
+}
+
 static void replace_secrets(const char *directory, int is_start, char **command)
 {
     char *current = join(directory, "/variables/values"), *saved = join(directory, "/started/values");
@@ -407,10 +423,13 @@ static int is_installed(const char *command)
     return 0;
 }
 
-static int marks_liveness_probe(const char *directory)
+/* Returns how often `/.` ends this many bytes of a path. */
+static int count_marks(const char *path, size_t size)
 {
-    const char *last_part = strrchr(directory, '/');
-    return last_part && !strcmp(last_part, "/.");
+    int marks = 0;
+    for (; size >= 2 && path[size - 2] == '/' && path[size - 1] == '.'; size -= 2)
+        marks++;
+    return marks;
 }
 
 int main(int argc, char **argv)
@@ -420,15 +439,21 @@ int main(int argc, char **argv)
     if (command >= argv + argc)
         fail(125, "usage", "safe-env FILE COMMAND [ARGUMENT...]");
 
-    if (is_start || is_exec)
+    int is_liveness;
+    if (is_start || is_exec) {
+        is_liveness = is_exec && count_marks(argv[2], strlen(argv[2]));
         replace_secrets(argv[2], is_start, command);
-    else
-        set_from_file(argv[1]);
+    } else {
+        const char *name = strrchr(argv[1], '/');
+        int marks = name ? count_marks(argv[1], name - argv[1]) : 0;
+        is_liveness = marks > 1;
+        set_from_file(argv[1], !marks);
+    }
 
     environ = environment;
     execvp(*command, command);
     int error = errno;
-    if (is_exec && marks_liveness_probe(argv[2]) && !is_installed(*command))
+    if (is_liveness && !is_installed(*command))
         fail(0, *command, strerror(error));
     fail(error == ENOENT ? 127 : 126, *command, strerror(error));
 }

@@ -21,7 +21,7 @@ def asking(item):
 
 @pytest.mark.parametrize(
     ("item", "meant"),
-    [("db:pasword", "password"), ("db:PASSWORD", "password"), ("bd", "shop/db"), ("shpo/db", "shop/db")],
+    [("db:pasword", "password"), ("db:PASSWORD", "password"), ("bd", "shop/db"), ("shpo/db:password", "shop/db")],
 )
 def test_a_typo_comes_first(item, meant):
     assert f"-> did you mean {meant}? If not: " in problems(asking(item))

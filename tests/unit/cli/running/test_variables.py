@@ -41,10 +41,10 @@ def variables(text, secrets=SECRETS):
     return assign(select([text], "shop"), secrets)
 
 
-ITEMS = ["db", "db:*", "db:url", "db:url as X", "api-key", "api-key as KEY", "other/mail", "other/mail:*"]
+ITEMS = ["db", "db:*", "db:url", "db:url as X", "api-key", "api-key as KEY", "other/mail:user"]
 
 
-SHARING = ["db", "db:*", "common:url", "common:*", "common:URL", "other/common:*", "other/mail:*", "other/common:user"]
+SHARING = ["db", "db:*", "common:url", "common:*", "common:URL", "other/common:user"]
 
 
 @given(st.lists(st.sampled_from(ITEMS), min_size=1, unique=True) | st.lists(st.sampled_from(SHARING), min_size=1))

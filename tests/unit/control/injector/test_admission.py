@@ -54,11 +54,10 @@ KEY = '[{"path": "id", "format": "template", "template": "x", "mode": "0400"}, {
 @pytest.mark.parametrize(
     ("annotations", "spec", "word"),
     [
-        ({"file-mode": "0400"}, {"securityContext": {"fsGroup": 999}, "containers": [user(999)]}, "file-mode 0400"),
         ({"file-mode": "0400"}, {"securityContext": {"fsGroup": 999}}, "the user of its image"),
         (
             {"file-mode": "0600"},
-            {"securityContext": {"runAsUser": 1000}, "containers": [user(999)]},
+            {"securityContext": {"runAsUser": 1000}, "containers": [user(999), user(1000)]},
             "c999 runs as user 999",
         ),
         ({"render": KEY}, {"containers": [user(65532), user(999)]}, "render: id 0400: only user 65532"),
@@ -77,6 +76,11 @@ def test_files_unreadable_by_a_container_cause_a_warning(annotations, spec, word
     said = ask(pod({f"raftsafe.io/{name}": text for name, text in annotations.items()}, **spec)).get("warnings", [])
     assert [word in each for each in said] == [True] * bool(word), said
     assert all(len(each) < 256 for each in said)
+
+
+@pytest.mark.parametrize("annotations", [{"raftsafe.io/file-mode": "0400"}, {"raftsafe.io/render": KEY}])
+def test_a_file_that_no_container_can_read_denies_the_pod(annotations):
+    assert "set raftsafe.io/user" in denial(pod(annotations, containers=[user(999)], securityContext={"fsGroup": 999}))
 
 
 def test_root_sidecar_causes_a_warning():
@@ -118,15 +122,15 @@ def test_pod_without_cluster_dns_gets_a_warning(spec, remedy):
         ("http POST http://127.0.0.1/reload", {}, ""),
     ],
 )
-def test_signal_that_cannot_reach_a_process_causes_a_warning(notify, spec, word):
+def test_signal_that_cannot_reach_a_process_denies_the_pod(notify, spec, word):
     """Found out at the first rotation otherwise: the application goes on with the old password."""
-    said = ask(pod({"raftsafe.io/notify": notify}, **spec)).get("warnings", [])
-    assert [word in each for each in said] == [True] * bool(word), said
+    asked = pod({"raftsafe.io/notify": notify}, **spec)
+    assert word in denial(asked) if word else ask(asked).keys() == {"uid", "allowed", "patch", "patchType"}
 
 
 def test_warnings_fit_the_api_server_limits():
-    many = {f"vault.hashicorp.com/agent-inject-command-{n:03}{'x' * 300}": "true" for n in range(40)}
-    warnings = ask(pod({"vault.hashicorp.com/agent-inject": "true", **many}))["warnings"]
+    many = [{"name": f"{n:03}{'x' * 300}", "csi": {"nodePublishSecretRef": {"name": "db"}}} for n in range(40)]
+    warnings = ask(pod({"raftsafe.io/replace-secrets": "db"}, volumes=many))["warnings"]
     assert max(map(len, warnings)) <= 256 and sum(map(len, warnings)) <= 4096
     assert warnings[-1].startswith(f"and {40 - len(warnings) + 1} more warnings")
 

@@ -75,8 +75,8 @@ def test_it_starts_with_the_same_launcher_as_the_application(asked):
 def test_container_that_would_not_test_the_value_is_denied(asked, remedy):
     message = denial(asked)
     assert "annotation raftsafe.io/verify: " in message and remedy in message
-    warnings = review_workload(review_of("Deployment", asked), INJECTOR, "raftsafe")["response"]["warnings"]
-    assert warnings[-1].endswith(message.removeprefix("raftsafe: "))
+    workload = review_workload(review_of("Deployment", asked), INJECTOR, "raftsafe")["response"]
+    assert workload["status"]["message"] == message
 
 
 def test_container_that_another_webhook_moves_before_the_sidecar_is_denied():

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftsafe.control.injector.entrypoint import ANY_CONTAINER, Entrypoint, parse, warnings
+from raftsafe.control.injector.entrypoint import ANY_CONTAINER, Entrypoint, mistakes, parse
 
 from .webhook import ask, container, denial, injected, pod
 
@@ -53,7 +53,7 @@ def test_other_text_raises_only_value_errors(text):
     except ValueError:
         return
     assert all(any((*each.command, *each.default_args)) for each in entrypoints.values())
-    assert len(list(warnings(text, ()))) <= len(entrypoints)
+    assert len(list(mistakes(text, ()))) <= len(entrypoints)
 
 
 @pytest.mark.parametrize(("args", "rest"), [([], ["/run.sh", "$$(HOME)", "serve"]), (["-v"], ["/run.sh", "$$(HOME)"])])
@@ -121,6 +121,6 @@ def test_a_clear_command_runs_as_meant_without_a_warning(text, command):
         ("/run.sh # from the image", "sh -c"),
     ],
 )
-def test_a_near_miss_is_admitted_with_a_warning(text, advice):
-    (warning,) = admitted(text)[1]
-    assert warning.startswith("raftsafe.io/entrypoint: ") and advice in warning and len(warning) < 256
+def test_a_near_miss_is_denied(text, advice):
+    message = denial(pod({"raftsafe.io/env": "db:*", "raftsafe.io/entrypoint": text}))
+    assert "annotation raftsafe.io/entrypoint: " in message and advice in message

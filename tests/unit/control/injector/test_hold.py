@@ -43,15 +43,12 @@ def test_hold_no_adds_no_probe():
 
 def test_mode_init_cannot_hold():
     asked = with_rule(notify="none", mode="init")
-    assert "verify has no effect" in " ".join(ask(asked)["warnings"])
-    assert "readinessProbe" not in container(injected(asked), "raftsafe-init")
-    assert not requested.holds(injected(asked), "")
+    assert "verify: it has no effect" in denial(asked)
 
 
 @pytest.mark.parametrize("option", ["hold", "hold=", "hold=true", "hold=yes hold=no", "hold=yes delay=9"])
 def test_invalid_option_is_denied(option):
     assert "annotation raftsafe.io/verify: " in denial(with_rule(option))
-    assert "would deny" in warnings_of("Deployment", with_rule(option))
 
 
 @pytest.mark.parametrize(
@@ -74,7 +71,6 @@ def test_workload_that_stops_its_only_pod_first_is_warned(kind, spec, is_warned)
 
 def test_pods_that_a_hold_does_not_stop_are_warned():
     assert "a Job does its work" in warnings_of("CronJob", with_rule())
-    assert "running pods serve" in warnings_of("Deployment", with_rule(notify="none"))
     copy = injected(with_rule("hold=no"))
     copy["metadata"]["annotations"]["raftsafe.io/verify"] = RULE
     assert "the hold is not applied" in " ".join(ask(copy)["warnings"])

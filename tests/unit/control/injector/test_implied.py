@@ -22,7 +22,7 @@ AT_STARTUP = {
 REREADING = {
     "files": ({"secrets": "db"}, {}),
     "volume": (REPLACED, {"volumeMounts": [MOUNT]}),
-    "variables of a Secret that stays": ({"replace-secrets": "tls"}, FROM_DB),
+    "variables of a Secret that stays": ({"replace-secrets": "tls", "secrets": "api"}, FROM_DB),
 }
 
 
@@ -71,7 +71,6 @@ def test_pod_that_rereads_is_neither_restarted_nor_held(form, way):
         ({"notify": " "}, (True, True)),
         ({"verify": ":8080/pay hold=no"}, (True, False)),
         ({"verify": "none"}, (False, False)),
-        ({"mode": "init"}, (False, False)),
         ({"mode": "classic"}, (True, True)),
     ],
 )

@@ -33,7 +33,6 @@ def test_a_replaced_secret_may_have_only_the_pods_own_namespace():
 
 
 @pytest.mark.parametrize("word", ["true", "all"])
-def test_a_switch_instead_of_names_is_reported_unless_it_names_a_secret(word):
-    (warning,) = ask(pod(replacing(word), containers=APPS))["warnings"]
-    assert "replaces nothing" in warning
+def test_a_switch_instead_of_names_is_denied_unless_it_names_a_secret(word):
+    assert "replaces nothing" in denial(pod(replacing(word), containers=APPS))
     assert "warnings" not in ask(pod(replacing(word), containers=[APPS[0] | {"env": [from_key("A", word, "a")]}]))

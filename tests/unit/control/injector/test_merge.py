@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from .webhook import ask, container, env, injected, pod
+from .webhook import ask, container, denial, env, injected, pod
 
 V = "vault.hashicorp.com/"
 
@@ -43,29 +43,38 @@ def test_overridden_vault_annotation_causes_a_warning():
     assert not warned(both({"path": "/a"}, secret_volume_path="/a"), "ignored")
 
 
-def test_conflicting_vault_files_cause_warnings_and_no_denial():
-    assert warned(both({"render": ";".join(f"f{n}=json" for n in range(32))}), "file db.json is not written")
-    what = both({"render": "a=json"}, agent_inject_secret_x="secret/x", agent_inject_file_x="../x")
-    assert list(files(what)) == ["a", "db.json"] and warned(what, "'../x' is not a path")
-    assert env(container(injected(what), "raftsafe-sidecar"))["SAFE_SECRETS"] == "shop/db,shop/x"
+@pytest.mark.parametrize(
+    "ours",
+    [
+        {"render": ";".join(f"f{n}=json" for n in range(32))},
+        {"render": "db.json=json:mail"},
+        {"render": "db.json/a=json"},
+        {"render": "a=json", "secrets": "mail"},
+    ],
+)
+def test_a_vault_file_that_cannot_be_written_denies_the_pod(ours):
+    assert "file db.json cannot be written" in denial(both(ours))
 
 
-@pytest.mark.parametrize(("users", "mode"), [([7], None), ([7, 65532], "0400"), ([0], "0400"), ([None], "0400")])
-def test_a_mode_that_no_container_can_read_is_not_applied(users, mode):
-    apps = [
-        {"name": f"c{each}".lower(), "securityContext": {} if each is None else {"runAsUser": each}} for each in users
-    ]
+@pytest.mark.parametrize("user", [7, 65532, 0, None])
+def test_a_mode_that_no_container_can_read_denies_the_pod(user):
+    apps = [{"name": "web", "securityContext": {} if user is None else {"runAsUser": user}}]
     what = both(spec={"containers": apps}, **{"agent_inject_perms_db.json": "0400"})
-    assert files(what) == {"db.json": mode} and warned(what, "no container could read") is (mode is None)
+    assert "no container could read" in denial(what) if user == 7 else files(what) == {"db.json": "0400"}
+
+
+@pytest.mark.parametrize("template", ["agent_inject_template_db.json", "agent_inject_template_file_db.json"])
+def test_a_go_template_is_denied_until_render_has_its_file(template):
+    theirs = {template: "{{ with secret }}"}
+    assert "write the file db.json with raftsafe.io/render" in denial(both({"render": "other=json"}, **theirs))
+    rewritten = both({"render": "db.json=template:configmap/a:b"}, **theirs)
+    sidecar = env(container(injected(rewritten), "raftsafe-sidecar"))
+    assert [each["format"] for each in json.loads(sidecar["SAFE_RENDER"])] == ["template"]
+    assert sidecar["SAFE_SECRETS"] == "shop/db" and "warnings" not in ask(rewritten)
 
 
 @pytest.mark.parametrize("spelling", ["True", "1", "true "])
-def test_each_spelling_of_true_gives_the_same_pod_and_a_warning(spelling):
+def test_each_spelling_of_true_gives_the_same_pod(spelling):
     assert injected(both(inject=spelling))["spec"] == injected(both())["spec"]
     assert places(both(inject=spelling)) == ["/vault/secrets"]
-    assert warned(both(inject=spelling), "agent-inject counts as") and not warned(both(), "agent-inject counts as")
-
-
-def test_vault_file_that_replaces_a_secrets_files_causes_a_warning():
-    assert warned(both(agent_inject_secret_DB="db"), "file db is also written in lowercase")
-    assert warned(pod({"raftsafe.io/secrets": "db", "raftsafe.io/render": "db=json:mail"}), "shop/db has no file")
+    assert "warnings" not in ask(both(inject=spelling))

@@ -157,10 +157,10 @@ def test_an_init_container_gives_up_early_only_if_the_pod_asks_for_it(mode, anno
 
 @pytest.mark.parametrize("mode", ["native", "init", "classic"])
 @pytest.mark.parametrize(("name", "ignored_in"), [("deadline", "native"), ("max-staleness", "init")])
-def test_a_time_limit_that_the_mode_ignores_gets_a_warning(mode, name, ignored_in):
+def test_a_time_limit_that_the_mode_ignores_denies_the_pod(mode, name, ignored_in):
     answer = webhook.ask(pod({"raftsafe.io/mode": mode, f"raftsafe.io/{name}": "10"}))
-    assert answer["allowed"]
-    assert (f"{name} has no effect" in " ".join(answer.get("warnings", ()))) == (mode == ignored_in)
+    assert answer["allowed"] == (mode != ignored_in)
+    assert answer["allowed"] or f"{name}: it has no effect" in answer["status"]["message"]
 
 
 def test_classic_mode_adds_an_init_container_and_a_sidecar():

@@ -60,10 +60,10 @@ def test_fs_group_makes_a_private_template_readable():
     )
 
 
-def test_a_sidecar_that_has_the_template_itself_is_not_denied():
+def test_a_sidecar_may_have_the_template_itself_unless_the_pod_declares_it():
     assert "own container" in ask(pod({"raftsafe.io/render": "x=template:/opt/raftsafe/x.j2"}))["warnings"][0]
     declared = pod(RENDER, initContainers=[app("raftsafe-sidecar", "v")], volumes=[{"name": "v", **MAP}])
-    assert "raftsafe.io/render is not applied" in ask(declared)["warnings"][0]
+    assert "raftsafe.io/render is not applied" in denial(declared)
 
 
 @pytest.mark.parametrize(
@@ -71,6 +71,7 @@ def test_a_sidecar_that_has_the_template_itself_is_not_denied():
 )
 def test_the_sidecar_creates_no_sub_path_that_an_init_container_would(mount, inits):
     spec = {"containers": [app("web", "v", mount[0], subPath=mount[1])], "volumes": [{"name": "v", **EMPTY}]}
+    spec["shareProcessNamespace"] = True
     (found,), settings = sidecar(pod({"raftsafe.io/notify": "signal HUP /p/app.pid"}, initContainers=inits, **spec))
     assert "subPath" not in found and settings["SAFE_NOTIFY"] == f"signal HUP {found['mountPath']}/run/app.pid"
 

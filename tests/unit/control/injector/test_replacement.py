@@ -65,7 +65,7 @@ def test_a_pod_is_not_counted_for_a_secret_to_which_it_has_no_reference():
     created = injected(pod(replacing("db", "tls"), containers=[web(env=[PASSWORD])]))
     created["metadata"]["namespace"] = "shop"
     requests = pod_facts.requests(created, "raftsafe")
-    assert [pod_facts.mode_for(requests, f"shop/{name}") for name in ("db", "tls", "other")] == ["run", "", "run"]
+    assert [pod_facts.mode_for(requests, f"shop/{name}") for name in ("db", "tls", "other")] == ["run", "", ""]
     assert pod_facts.variables(created, "raftsafe") == {"shop/db"}
     template = pod(replacing("db", "tls"), containers=[web(env=[PASSWORD])])
     wanted = [pod_facts.template_requests(template, "shop", "raftsafe", f"shop/{name}") for name in ("db", "tls")]
@@ -119,24 +119,10 @@ def test_a_reference_that_the_kubelet_needs_stays_with_a_warning(spec, place):
 
 
 @pytest.mark.parametrize("sub_path", ["files/db", "files/mail/user"])
-def test_a_sub_path_of_the_ordinary_files_gets_a_warning(sub_path):
-    (warning,) = ask(pod(containers=[web(volumeMounts=[mount("raftsafe", "/db", subPath=sub_path)])]))["warnings"]
-    assert f"subPath: {sub_path}" in warning
+def test_a_sub_path_of_the_ordinary_files_is_denied(sub_path):
+    message = denial(pod(containers=[web(volumeMounts=[mount("raftsafe", "/db", subPath=sub_path)])]))
+    assert f"subPath: {sub_path}" in message
     assert "warnings" not in ask(pod(containers=[web(volumeMounts=[mount("raftsafe", "/db", subPath="files")])]))
-
-
-@pytest.mark.parametrize(
-    ("fields", "expected"),
-    [
-        ({"env": [PASSWORD, {"name": "URL", "value": "db://$(PASSWORD)"}]}, "$(PASSWORD) in container web"),
-        ({"livenessProbe": {"exec": {"command": ["sh", "-c", "login $PASSWORD"]}}}, "a probe or hook"),
-        ({"envFrom": [{"configMapRef": {"name": "settings"}}], "args": ["$(PORT)"]}, ""),
-        ({"livenessProbe": {"exec": {"command": ["sh", "-c", "PASSWORD=`cat f`; login $PASSWORD"]}}}, ""),
-    ],
-)
-def test_env_warns_exactly_where_its_value_does_not_arrive(fields, expected):
-    asked = pod({"raftsafe.io/env": "db:password as PASSWORD, mail:*"}, containers=[web(**fields)])
-    assert [expected in text for text in ask(asked).get("warnings", [])] == [True] * bool(expected)
 
 
 @pytest.mark.parametrize(

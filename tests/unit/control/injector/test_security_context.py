@@ -46,7 +46,7 @@ def test_no_group_is_taken_unless_all_have_one_of_their_own():
     [
         ({"file-mode": "0440"}, {}, None),
         ({"render": '[{"path": "a", "format": "env", "mode": "0440"}]'}, {}, None),
-        ({"file-mode": "0400"}, {}, 2000),
+        ({"file-mode": "0400"}, {"runAsUser": 1000}, 2000),
         ({"file-mode": "0440"}, {"fsGroup": 7}, 2000),
         ({"file-mode": "0440", "file-group": "7"}, {"supplementalGroups": [7]}, 2000),
         ({"file-mode": "0440", "file-group": "0"}, {"fsGroup": 7}, None),

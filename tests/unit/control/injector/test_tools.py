@@ -1,7 +1,5 @@
 """Warnings about what surrounds a pod with replaced Secrets: other tools, its runtime, and how it is applied."""
 
-import json
-
 import pytest
 
 from raftsafe.control.injector.admission import MAX_WARNING_CHARS, review_workload
@@ -9,10 +7,8 @@ from raftsafe.control.injector.admission import MAX_WARNING_CHARS, review_worklo
 from ....e2e.charts.manifests import from_key, mount, replacing, secret_volume
 from .webhook import INJECTOR, ask, denial, pod, review_of
 
-PREFIX = "/.raftsafe/variables/..safe-env --exec /.raftsafe"
 DB = {"name": "db", "image": "db:1", "command": ["/db"], "env": [from_key("PGPASSWORD", "db", "password")]}
 FILES = {"name": "files", "image": "files:1", "volumeMounts": [mount("tls", "/tls")]}
-VELERO = ["hook.backup", "pre.hook.backup", "post.hook.backup", "post.hook.restore"]
 RESTART = {"raftsafe.io/notify": "restart"}
 AUTO = {"reloader.stakater.com/auto": "true"}
 WAVE = {"wave.pusher.com/update-on-config-change": "true"}
@@ -29,39 +25,6 @@ def warnings(template, own=None, kind="Deployment"):
     found = review_workload(body, INJECTOR, "raftsafe")["response"].get("warnings", [])
     assert all(len(text) < MAX_WARNING_CHARS for text in found), "a warning was cut"
     return found
-
-
-@pytest.mark.parametrize("hook", VELERO)
-def test_a_velero_hook_gets_the_prefix_that_ends_its_warning(hook):
-    key = f"{hook}.velero.io/command"
-    (warning,) = warnings(moved({key: '["pg_dump"]'}))
-    corrected = warning[warning.index("[") :].replace("...]", '"pg_dump"]')
-    assert key in warning and json.loads(corrected) == [*PREFIX.split(), "pg_dump"]
-    assert warnings(moved({key: corrected})) == []
-    assert warnings(moved({key: '["pg_dump"]', f"{hook}.velero.io/container": "files"})) == []
-
-
-@pytest.mark.parametrize(
-    ("command", "container", "expected"),
-    [
-        ("/scripts/dump.sh", "", PREFIX),
-        (f"sh -c '{PREFIX} dump $PGPASSWORD'", "", PREFIX),
-        ("sh -c 'sync; pg_dump'", "db", PREFIX),
-        (f"{PREFIX} sh -c 'dump $PGPASSWORD'", "", ""),
-        ("/sbin/fsfreeze --freeze /data", "", ""),
-        ("pg_dump", "absent", ""),
-        (f"{PREFIX} tar c /tls", "files", "remove"),
-    ],
-)
-def test_a_backup_command_is_reported_unless_it_runs_as_with_a_secret(command, container, expected):
-    found = warnings(moved({"k8up.io/backupcommand": command, "k8up.io/backupcommand-container": container}))
-    assert [expected in text for text in found] == [True] * bool(expected)
-
-
-def test_a_backup_command_that_reads_a_variable_of_env_is_reported():
-    annotations = {"raftsafe.io/env": "db:password as WORD", "k8up.io/backupcommand": "sh -c 'dump $WORD'"}
-    (warning,) = warnings(pod(annotations, containers=[DB]))
-    assert "hook of container db reads WORD" in warning
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""The launcher is inserted before a container's command. tests/unit/sidecar/test_process_env.py runs it."""
+"""The launcher is inserted before a container's command. test_variables_launcher.py runs it."""
 
 import pytest
 
@@ -40,7 +40,7 @@ def test_env_secrets_are_added_to_the_requested_secrets():
     done = injected(pod({"raftsafe.io/env": "web=db", "raftsafe.io/secrets": "mail"}, containers=[app()]))
     assert env(container(done, "raftsafe-sidecar"))["SAFE_SECRETS"] == "shop/mail,shop/db"
     done = injected(pod({"raftsafe.io/env": "web=db"}, containers=[app()]))
-    assert "SAFE_SECRETS" not in env(container(done, "raftsafe-sidecar"))
+    assert env(container(done, "raftsafe-sidecar"))["SAFE_SECRETS"] == "shop/db"
 
 
 def test_container_without_a_command_is_denied():
@@ -68,7 +68,7 @@ def test_env_requires_own_mounts_to_include_the_files_directory():
     """The variables are read where the whole folder is, and nowhere else."""
     part = {"name": "raftsafe", "mountPath": "/etc/mail", "subPath": "files/mail"}
     whole = {"name": "raftsafe", "mountPath": "/all", "subPath": "files/"}
-    done = injected(pod({"raftsafe.io/env": "db"}, containers=[app(volumeMounts=[part, whole])]))
+    done = injected(pod({"raftsafe.io/env": "db"}, containers=[app(volumeMounts=[whole])]))
     assert container(done, "web")["command"][:2] == ["/all/..safe-env", "/all/.environ"]
     said = denial(pod({"raftsafe.io/env": "db"}, containers=[app(volumeMounts=[part])]))
     assert "container web mounts only part" in said and "subPath: files" in said
@@ -96,17 +96,32 @@ def test_dollars_in_the_mount_path_are_escaped():
 
 
 @pytest.mark.parametrize(
-    ("more", "warned"),
+    ("more", "is_denied"),
     [
         ({"env": [{"name": "DSN", "value": "db://$(USER)@db"}]}, True),
         ({"livenessProbe": {"exec": {"command": ["ping", "$(USER)"]}}}, True),
+        ({"args": ["$(USER)"], "envFrom": [{"configMapRef": {"name": "settings"}}]}, False),
+        ({"args": ["$(USER)"], "envFrom": [{"secretRef": {"name": "mail"}}]}, False),
         ({"args": ["$(USER)"], "env": [{"name": "USER", "value": "u"}]}, False),
         ({"args": ["$$(USER)", "$USER", "$(id -u)", "$(DB_SERVICE_HOST)"]}, False),
     ],
 )
-def test_unexpanded_variable_reference_causes_a_warning(more, warned):
-    said = ask(pod({"raftsafe.io/env": "db"}, containers=[app(**more)])).get("warnings", [])
-    assert ["$(USER) in container web" in each for each in said] == [True] * warned
+def test_a_reference_that_cannot_get_the_value_denies_the_pod(more, is_denied):
+    asked = pod({"raftsafe.io/env": "db", "raftsafe.io/replace-secrets": "mail"}, containers=[app(**more)])
+    assert "$(USER) in container web" in denial(asked) if is_denied else injected(injected(asked)) == injected(asked)
+    assert ask(pod({"raftsafe.io/env": "db:url"}, containers=[app(**more)]))["allowed"], "it is not meant for db"
+
+
+@pytest.mark.parametrize(
+    ("text", "is_denied"),
+    [
+        *((text, True) for text in ("other/api:*", "other/api", "db:*, other/api", "web=db:url, other/api:*")),
+        *((text, False) for text in ("shop/db:*", "shop/db", "other/api:key", "other/api as KEY", "db, other/api")),
+    ],
+)
+def test_another_namespace_cannot_choose_the_names_of_variables(text, is_denied):
+    asked = pod({"raftsafe.io/env": text}, containers=[app()])
+    assert "`other/api:FIELD as NAME`" in denial(asked) if is_denied else ask(asked)["allowed"]
 
 
 def test_a_container_that_cannot_read_its_variables_is_denied():
@@ -119,4 +134,4 @@ def test_hints_use_the_chosen_names():
     assert "write SECRET:FIELD as NAME" in denial(pod({"raftsafe.io/env": "token=db:url"}, containers=[app()]))
     given = {"raftsafe.io/env": "db:url as url\nmail:*"}
     assert denial(pod(given, containers=[app(), {"name": "log"}])).endswith("env: web=db:url as url,mail:*")
-    assert "$(url) in container web" in ask(pod(given, containers=[app(args=["$(url)"])]))["warnings"][0]
+    assert "$(url) in container web" in denial(pod(given, containers=[app(args=["$(url)"])]))

@@ -56,7 +56,6 @@ def test_variables_get_the_expected_names(text, expected):
     [
         ("db:*, mail:*", "mail", "shop/db"),
         ("mail:*, db:*", "db", "shop/mail"),
-        ("mail:*, other/api:*", "mail", "other/api"),
         ("db, mail:*", "db", "shop/mail"),
     ],
 )
@@ -65,16 +64,12 @@ def test_skipped_duplicate_field_causes_a_warning(text, winner, loser):
     assert variables["USER"] == winner and any(f"USER of {loser} is not set" in each for each in warnings)
 
 
-def test_another_namespace_sets_a_variable_that_loads_code_only_if_the_pod_names_it():
-    variables, warnings = environment("other/api:*, other/api:NODE_OPTIONS")
-    assert variables == {"USER": "other", "NODE_OPTIONS": "-r x"}
-    assert [each.rpartition(" ")[2] for each in warnings] == ["other/api:LD_PRELOAD", "other/api:PATH"]
-
-
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
         ("db:uri as U", "shop/db has no field uri for the variable U"),
+        ("other/api:*", "list each field"),
+        ("other/api", "list each field"),
         ("db as U", "shop/db has no field value"),
         ("tls:store", "field store is not UTF-8"),
         ("tls:*", "field store is not UTF-8"),
@@ -93,9 +88,9 @@ FIELDS = st.dictionaries(st.from_regex(r"[a-cA-C0_][a-cA-C._-]{0,2}", fullmatch=
 
 @pytest.mark.extended
 @settings(max_examples=40)
-@given(first=FIELDS, second=FIELDS, added=st.sampled_from(["b:*", "key", "key as X", "other/b:*"]))
+@given(first=FIELDS, second=FIELDS, added=st.sampled_from(["b:*", "key", "key as X"]))
 def test_adding_a_secret_renames_nothing(first, second, added):
-    secrets = {**SECRETS, "shop/a": first, "shop/b": second, "other/b": second}
+    secrets = {**SECRETS, "shop/a": first, "shop/b": second}
     before = environment("a:*, db:url as DATABASE_URL", secrets)[0]
     assert before.keys() == {*first, "DATABASE_URL"}
     assert before.items() <= environment(f"a:*, db:url as DATABASE_URL, {added}", secrets)[0].items()

@@ -154,13 +154,17 @@ def _decide(scene: Scene, workload: Workload) -> Workload:
     if source.is_live and not (workload.asks or workload.is_moved):
         # The webhook never sees its pods, so nothing else would report a mistyped or misplaced annotation.
         template = {"metadata": {"annotations": workload.annotations, "labels": workload.labels}}
-        return replace(workload, warnings=list(workloads.warnings(source.kind, source.as_workload, template)))
+        template["spec"] = dig(source.template, "spec") or {}
+        return replace(workload, warnings=list(workloads.mistakes(source.kind, source.as_workload, template)))
     if workload.asks and (unserved := why_unserved(scene, source.namespace)):
         return replace(workload, unserved=unserved)
     policies = _policies(scene, source)
     try:
         pod = _pod(scene, workload, policies or ())
-        workload = replace(workload, warnings=list(workloads.warnings(source.kind, source.as_workload, pod)))
+        misplaced = list(workloads.mistakes(source.kind, source.as_workload, pod))
+        if misplaced and not source.is_live:
+            return replace(workload, denial="; ".join(misplaced))
+        workload = replace(workload, warnings=[*misplaced, *workloads.warnings(source.kind, source.as_workload, pod)])
         return _admit(scene, workload, pod, policies)
     except PodDenied as denied:
         return replace(workload, denial=str(denied))

@@ -22,21 +22,14 @@ from raftsafe.control.injector.annotations import PREFIX, REPLACE_SECRETS, Optio
 from raftsafe.control.injector.pods import Pod
 from raftsafe.sidecar.settings.replacement import Replacement
 
-_SWITCHES: Final = frozenset({"true", "yes", "on", "enabled", "all", "auto"})
-"""Valid names of Secrets, which are more likely meant to turn replacement on."""
 _HOOK_ANNOTATIONS: Final = frozenset({"helm.sh/hook", "argocd.argoproj.io/hook"})
 """A pod with one of these is created again for each release."""
 
 
 def warnings(pod: Pod, plan: Replacement, options: Options, namespace: str) -> Iterator[str]:
     """Yield the warnings for a pod, as it was before this review, whose references are replaced as in `plan`."""
-    for container in pods.containers(pod):
-        yield from tools.exec_warnings(pod, container, container["name"] in plan.containers)
     yield from tools.reader_warnings(pod, namespace, options.replace_secrets)
-    if not plan.containers and not plan.volumes:
-        for word in sorted(_SWITCHES.intersection(options.replace_secrets)):
-            yield f'{PREFIX}{REPLACE_SECRETS}: "{word}" replaces nothing; list the names of the Secrets'
-    elif _may_be_applied_again(pod):
+    if (plan.containers or plan.volumes) and _may_be_applied_again(pod):
         yield (
             f"{PREFIX}{REPLACE_SECRETS}: applying this Pod again will fail, because its references are rewritten and "
             "its spec is immutable; use `kubectl replace --force`, or a Deployment or Job"

@@ -272,10 +272,15 @@ def restore(
     return restored
 
 
+def is_marker(name: str) -> bool:
+    """Return whether a variable or a prefix is meant for the launcher."""
+    return name == pods.OWN_VARIABLES or bool(_MARKED.match(name))
+
+
 def _restore_variables(restored: MutableDocument, sources: Variables, known: Mapping[str, VariableSource]) -> None:
     """Remove the markers and placeholders from `envFrom` and `env`, and insert the references again."""
     for key, field, first_position in (("envFrom", "prefix", 0), ("env", "name", FIRST_ENV_POSITION)):
-        entries = [entry for entry in restored.get(key) or () if not _MARKED.match(entry.get(field) or "")]
+        entries = [entry for entry in restored.get(key) or () if not is_marker(entry.get(field) or "")]
         for entry in (entry for entry in entries if entry.get("value")):
             entry["value"] = _PLACEHOLDER.sub(r"\1", entry["value"])
         own = [source for source in sources if source.secret and bool(source.key) == (key == "env")]

@@ -1,4 +1,7 @@
-"""Finds the fields of replaced references that a newer Kubernetes may have, and that the rewrite drops. Pure."""
+"""Finds the fields of replaced references that a newer Kubernetes may have, and that the rewrite drops. Pure.
+
+They cause only a warning. Kubernetes may give such a field a default, and its upgrade must not get every pod denied.
+"""
 
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final

@@ -3,8 +3,8 @@
 A slow replica stays in service. One that answers no probe becomes unready after a minute, and is restarted after two.
 
 The webhooks do not authenticate their callers. Anyone who can connect can learn which members are unavailable, and have
-the ConfigMap `raftsafe-ca`, which has only a public certificate, created in a namespace. The review of workloads only
-warns, and does not query the store, so it reveals nothing about secrets.
+the ConfigMap `raftsafe-ca`, which has only a public certificate, created in a namespace. The review of workloads
+does not query the store, so it reveals nothing about secrets.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from aiohttp import web
 
 from raftsafe.control.injector.admission import (
     Policies,
-    deny_pod,
+    deny,
     disrupted_pod,
     needs_services,
     policy_namespace,
@@ -90,7 +90,7 @@ def application(
         """Review a pod, and log if it is injected or denied. A dry run leaves no trace."""
         try:
             body, policies = await parse(request)
-            answer = _within_budget(lambda: review(body, injector, namespace, policies), body, deny_pod)
+            answer = _within_budget(lambda: review(body, injector, namespace, policies), body, deny)
         except (ValueError, RecursionError) as error:
             return _bad_request(error)
         response = answer["response"]
