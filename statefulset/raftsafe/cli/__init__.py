@@ -14,6 +14,6 @@ parsing.py      keeps arguments out of errors; habits.py accepts the style of ku
 options.py      defines shared options, and creates the client; arguments.py has the shared parameter types
 following.py    ends a write with the verdict of its canary
 printing.py     prints tables and errors; effects.py reports what a write did; history_columns.py words a history
-batches.py      sends the secrets of an apply; sealing.py encrypts values for Git
+batches.py      sends the secrets of an apply, and previews.py says what would change; sealing.py encrypts for Git
 backup_file.py  reads and writes backups; recovery.py handles their keys
 """

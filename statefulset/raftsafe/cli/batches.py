@@ -9,14 +9,15 @@ whole store and for each namespace.
 import dataclasses
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
+from msgspec import UNSET
 from msgspec.structs import asdict
 
 from raftsafe.cli.input.files import too_large
 from raftsafe.client.decoding import encode
-from raftsafe.client.errors import INTERRUPTED, ClientError, UnknownOutcomeError
+from raftsafe.client.errors import INTERRUPTED, ClientError, Tolerating, UnknownOutcomeError
 from raftsafe.model.api import queries, requests, routes
 from raftsafe.model.api.answers_changes import Amount, Applied, AppliedSecret
 from raftsafe.model.api.requests import MAX_BODY_BYTES, NUMBERED, Declared
@@ -76,6 +77,20 @@ def predict(client: Client, batches: Sequence[Batch]) -> list[AppliedSecret]:
                 total_needs, f"the namespace {usage.namespace}", usage.needs, usage.room, usage.spare_bytes
             )
     return predictions
+
+
+def same_fields(client: Client, values: Mapping[str, dict[str, bytes]]) -> dict[str, tuple[str, ...]]:
+    """Ask the store which of these fields, by secret, have their stored value. Raises ClientError.
+
+    The result lacks the secrets that the user may not read.
+    """
+    query = queries.ApplyQuery(dry_run=True, compare=True)
+    same: dict[str, tuple[str, ...]] = {}
+    for batch in split([Declared(name=name, fields=fields) for name, fields in values.items()]):
+        with Tolerating("forbidden", "invalid"):  # a node of release 0.11.0 does not know the query
+            answer = client.dry_run(routes.APPLY, requests.Apply(secrets=tuple(batch)), query)
+            same |= {each.name: each.same_fields for each in answer.secrets if each.same_fields is not UNSET}
+    return same
 
 
 def _require_capacity(

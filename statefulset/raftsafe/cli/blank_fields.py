@@ -48,14 +48,18 @@ def check(client: Client, name: str, blank_values: Mapping[str, bytes]) -> None:
     except ClientError as error:
         if error.code != "forbidden":
             raise
-        message = (
-            f"{name} has a field that is blank or null; whether it would replace a stored value is unknown, "
-            "because you may not read the secret"
-        )
-        raise CannotCompareError(message, code="invalid", exit_code=REFUSED, hint=blank.HINT) from None
+        raise _cannot_compare(name) from None
     if lost is not None:
         refusal = blank.refusal(name, lost)
         raise ClientError(refusal.message, code=refusal.code, exit_code=REFUSED, hint=refusal.hint)
+
+
+def _cannot_compare(name: str) -> CannotCompareError:
+    message = (
+        f"{name} has a field that is blank or null; whether it would replace a stored value is unknown, "
+        "because you may not read the secret"
+    )
+    return CannotCompareError(message, code="invalid", exit_code=REFUSED, hint=blank.HINT)
 
 
 def _is_checked_by_store(client: Client, secrets: Sequence[Declared]) -> bool:
@@ -77,7 +81,7 @@ def _blank_values(request: Declared | Put | Patch) -> dict[str, bytes]:
 def _first_overwritten_field(client: Client, name: str, blank_values: Mapping[str, bytes]) -> str | None:
     """Return the first field whose stored value is not empty and differs from its blank value, or None.
 
-    The stored value is read only if both have the same size.
+    The store compares the values only if both have the same size.
     """
     try:
         secret = client.get(routes.GET_SECRET, name).data
@@ -89,6 +93,11 @@ def _first_overwritten_field(client: Client, name: str, blank_values: Mapping[st
         new = blank_values.get(field.name)
         if new is None or field.size == 0:
             continue
-        if field.size != len(new) or client.get(routes.VALUE, name).data.fields.get(field.name) != new:
+        if field.size != len(new):
+            return field.name
+        same = batches.same_fields(client, {name: {field.name: new}}).get(name)
+        if same is None:
+            raise _cannot_compare(name)
+        if not same:
             return field.name
     return None

@@ -154,6 +154,10 @@ class AppliedSecret(Answer, frozen=True, kw_only=True, omit_defaults=True):
     warnings: tuple[ContentWarning, ...] = ()
     undone: Undone | UnsetType = UNSET
     nothing_to_try: NothingToTry = False
+    same_fields: (
+        Annotated[tuple[str, ...], doc("With `compare`, if the caller may read it: the fields with the stored value.")]
+        | UnsetType
+    ) = UNSET
 
 
 class Amount(Answer, frozen=True, kw_only=True):

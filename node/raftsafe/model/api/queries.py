@@ -97,6 +97,13 @@ class DeleteQuery(Request, frozen=True, kw_only=True):
 
 class ApplyQuery(Request, frozen=True, kw_only=True):
     dry_run: _DryRun = False
+    compare: Annotated[
+        bool, about("With `dry_run`: only report `same_fields`. It needs permission to read values, not to write.")
+    ] = False
+
+    def check(self) -> None:
+        if self.compare and not self.dry_run:
+            raise Rejected("compare is only for a dry run", hint="add dry_run=true")
 
 
 class RestoreQuery(Request, frozen=True, kw_only=True):

@@ -1,33 +1,37 @@
 """`safe apply -f FILE`: create or update secrets as a file declares them, or preview that.
 
-In a preview, the store's dry run gives the result for each secret. Which fields and grants differ is determined here,
-with the user's permissions: only a user who may read a value can see whether it is the same.
-
 A *batch* is the secrets of one atomic request. A *blank* field has no value in its file, as when a template variable
 was not set. The store reports `untried` if it skipped a canary, and `undone` if it rolled it back at once. The result
 `updated` means a new version, and `changed` means that only grants or attributes changed.
 """
 
 import contextlib
-import dataclasses
-import enum
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING
 
 import click
 
-from raftsafe.cli import answers, arguments, batches, blank_fields, effects, following, options, parsing, printing
-from raftsafe.cli.advice.write_report import Report, writes_of
-from raftsafe.client import attributes, old_store
+from raftsafe.cli import (
+    answers,
+    arguments,
+    batches,
+    blank_fields,
+    effects,
+    following,
+    options,
+    parsing,
+    previews,
+    printing,
+)
+from raftsafe.cli.advice.write_report import Report, read_stored, writes_of
+from raftsafe.cli.previews import PERHAPS_UPDATED, FieldChange
+from raftsafe.client import old_store
 from raftsafe.client.advice.write import Write, has_added_canary
 from raftsafe.client.decoding import to_json
-from raftsafe.client.errors import ClientError, Tolerating
-from raftsafe.model import durations
-from raftsafe.model.api import routes
+from raftsafe.client.errors import ClientError
 from raftsafe.model.api.answers_changes import AppliedSecret
-from raftsafe.model.api.requests import Declared, Nothing
-from raftsafe.model.attributes import NONE, RECIPE, WINDOW_KEPT, Attributes
+from raftsafe.model.api.requests import Declared
 from raftsafe.terminal import output
 lazy from raftsafe.cli.advice import canary_notes
 lazy from raftsafe.cli.input import apply_files
@@ -38,18 +42,6 @@ if TYPE_CHECKING:
 WORKLOAD_PLACEHOLDER = "NAMESPACE/SERVICEACCOUNT"
 MAX_NAMES_SHOWN = 10
 """The number of secrets that one note names."""
-PERHAPS_UPDATED: Final = "perhaps updated"
-
-
-class FieldChange(enum.StrEnum):
-    """What an apply would do to one field, in the order in which a preview lists them."""
-
-    NEW = "new"
-    CHANGED = "changed"
-    GONE = "gone"
-    PERHAPS_CHANGED = "perhaps changed"
-    """The value has the same length as the stored one, which the user may not read."""
-    SAME = "the same"
 
 
 @parsing.command(
@@ -148,7 +140,7 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
     if len(secret_batches) > 1:
         _check_with_store(client, secret_batches, dry_run=False)
     report = Report(client)
-    writes = writes_of(client, secrets, is_dry_run=False)
+    writes = writes_of(secrets, read_stored(client, secrets), is_dry_run=False)
     report.before(writes)
     outcome = batches.send(client, secret_batches)
     report.after(list(zip(writes, outcome.applied, strict=False)))  # after an error, the rest is not applied
@@ -276,189 +268,21 @@ def _show_preview(
     client: Client, secrets: list[Declared], predicted: list[AppliedSecret] | None, as_json: bool
 ) -> None:
     """Print what would change in each secret. `predicted` is the result of the store's dry run, if there was one."""
-    entries = _build_previews(client, secrets, predicted)
+    stored = read_stored(client, secrets)
+    entries = previews.build(client, secrets, predicted, stored)
     report = Report(client)
-    writes = writes_of(client, secrets, is_dry_run=True)
+    writes = writes_of(secrets, stored, is_dry_run=True)
     report.before(writes)
-    expected = predicted or [_as_answer(entry) for entry in entries]
+    expected = predicted or [previews.as_answer(entry) for entry in entries]
     report.after(list(zip(writes, expected, strict=True)))
     results = [(entry.name, entry.result, entry.predicted) for entry in entries]
     _note_canaries(client, secrets, results, is_dry_run=True)
     if as_json:
         output.say_json({"dry_run": True, "secrets": [entry.as_json() for entry in entries]})
         return
-    rows = [(entry.name, entry.result, _describe_preview(entry)) for entry in entries]
+    rows = [(entry.name, entry.result, previews.describe(entry)) for entry in entries]
     printing.table(("NAME", "WOULD BE", "FIELDS"), rows)
     if any(
         entry.result == PERHAPS_UPDATED or FieldChange.PERHAPS_CHANGED in entry.fields.values() for entry in entries
     ):
         output.note("note: values of the same length are compared only if you may read them (role raftsafe-revealer)")
-
-
-@dataclasses.dataclass(frozen=True)
-class SecretPreview:
-    """The preview of one secret. The field names are keys of `safe apply --dry-run --json`."""
-
-    name: str
-    result: str
-    """The result that a real apply would report."""
-    fields: Mapping[str, FieldChange]
-    given: Sequence[str] = ()
-    """The grants that would be added."""
-    taken: Sequence[str] = ()
-    """The grants that would be removed."""
-    window: bool = False
-    """The validity window would change."""
-    rotation: Sequence[str] = ()
-    """Descriptions of the changes to the rotation settings and the applier."""
-    predicted: AppliedSecret | None = None
-    """The entry from the store's dry run, if the store knows the result."""
-
-    def as_json(self) -> dict[str, Any]:
-        """Return the store's entry merged with this preview. `rotation` is omitted if it is empty."""
-        own = {key: value for key, value in vars(self).items() if key != "predicted" and (value or key != "rotation")}
-        return (to_json(self.predicted) if self.predicted else {}) | own
-
-
-def _as_answer(entry: SecretPreview) -> AppliedSecret:
-    """Stand in for the store's dry run. Version 0 is unknown."""
-    result = "unknown" if entry.result == PERHAPS_UPDATED else entry.result
-    return AppliedSecret(name=entry.name, version=0, result=result)
-
-
-def _build_previews(
-    client: Client, declared: Iterable[Declared], predicted: Sequence[AppliedSecret] | None
-) -> list[SecretPreview]:
-    """Return the preview of each secret, with the store's prediction if there is one. Raises ClientError."""
-    if predicted is None:
-        return [_preview_by_comparison(client, secret) for secret in declared]
-    return [
-        _preview_from_prediction(client, secret, prediction)
-        for secret, prediction in zip(declared, predicted, strict=True)
-    ]
-
-
-def _preview_from_prediction(client: Client, secret: Declared, prediction: AppliedSecret) -> SecretPreview:
-    """Add the changes of fields and grants to the store's prediction for one secret.
-
-    A new or unchanged secret needs no request, and those make up most of a large file. The result is left empty at
-    first, and filled in from the prediction at the end. The store predicts `unknown` if a stored value has the same
-    size and the user may not read it.
-    """
-    if prediction.result == "unchanged":
-        entry = SecretPreview(secret.name, "", dict.fromkeys((*secret.fields, *secret.patterns), FieldChange.SAME))
-    elif (prediction.result, prediction.version) == ("created", 1):
-        entry = SecretPreview(
-            secret.name,
-            "",
-            dict.fromkeys((*secret.fields, *secret.patterns), FieldChange.NEW),
-            sorted(secret.grants or ()),
-        )
-    else:
-        try:
-            entry = _preview_by_comparison(client, secret)
-        except ClientError as error:
-            if error.code != "forbidden":  # a user may have permission to write but not to read
-                raise
-            entry = SecretPreview(secret.name, "", {})
-    if prediction.result == "unknown":
-        return dataclasses.replace(entry, result=PERHAPS_UPDATED)
-    return dataclasses.replace(entry, result=prediction.result, predicted=prediction)
-
-
-def _preview_by_comparison(client: Client, secret: Declared) -> SecretPreview:
-    """Preview one secret by comparing its declaration with what the user may read from the store."""
-    stored = _read_optional(client, routes.GET_SECRET, secret.name, "not_found")
-    exists = stored is not None and not stored.deleted
-    stored_sizes = {field.name: field.size for field in stored.fields} if stored is not None and exists else {}
-    values = None
-    # A different size proves a change, so the stored values are read only if a size is equal.
-    if any(stored_sizes.get(field) == len(value) for field, value in secret.fields.items()):
-        values = _read_optional(client, routes.VALUE, secret.name, "forbidden")
-    fields = _compare_fields(secret.fields, stored_sizes, None if values is None else values.fields)
-    # A generated field, and its .next and .previous fields (`companions`), keep any value that they already have.
-    fields |= {
-        field: FieldChange.SAME if field in stored_sizes else FieldChange.NEW
-        for field in (*secret.patterns, *secret.companions)
-    }
-    old_grants = set(stored.grants) if stored is not None else set()
-    new_grants = old_grants if secret.grants is None else set(secret.grants)
-    # `a.over(b)` is the attributes `b` with the change `a` applied, and NONE has no attribute set. An apply replaces
-    # the rotation settings (RECIPE), and keeps the other attributes that it omits (WINDOW_KEPT).
-    old_attributes = NONE if stored is None else stored.over(NONE)
-    # A duration of equal length keeps its stored spelling, so that 720h is no change of 30d.
-    declared_change = durations.spelled_like(secret.over(WINDOW_KEPT), old_attributes)
-    new_attributes = old_attributes if stored is None else declared_change.over(old_attributes)
-    settings_change = Attributes(
-        **{
-            name: getattr(new_attributes, name)
-            for name in (*RECIPE, "applier", "always_canary")
-            if getattr(new_attributes, name) != getattr(old_attributes, name)
-        }
-    )
-    result = (
-        _predict_result(
-            set(fields.values()), metadata_changes=old_grants != new_grants or new_attributes != old_attributes
-        )
-        if exists
-        else "created"
-    )
-    return SecretPreview(
-        secret.name,
-        result,
-        fields,
-        sorted(new_grants - old_grants),
-        sorted(old_grants - new_grants),
-        window=new_attributes.window != old_attributes.window,
-        rotation=attributes.changes(settings_change),
-    )
-
-
-def _predict_result(field_changes: set[FieldChange], *, metadata_changes: bool) -> str:
-    """Return the result for an existing secret. A change of only its grants or attributes creates no version."""
-    if field_changes & {FieldChange.NEW, FieldChange.CHANGED, FieldChange.GONE}:
-        return "updated"
-    if FieldChange.PERHAPS_CHANGED in field_changes:
-        return PERHAPS_UPDATED
-    return "changed" if metadata_changes else "unchanged"
-
-
-def _compare_fields(
-    declared: Mapping[str, bytes], sizes: Mapping[str, int], values: Mapping[str, bytes] | None
-) -> dict[str, FieldChange]:
-    """Return how each field would change from the stored secret to the declared values.
-
-    `sizes` and `values` describe the stored fields. `values` is None if they were not read.
-    """
-    changes = {}
-    for field, value in declared.items():
-        if field not in sizes:
-            changes[field] = FieldChange.NEW
-        elif sizes[field] != len(value):
-            changes[field] = FieldChange.CHANGED
-        elif values is None:
-            changes[field] = FieldChange.PERHAPS_CHANGED
-        else:
-            changes[field] = FieldChange.SAME if values.get(field, b"") == value else FieldChange.CHANGED
-    return changes | {field: FieldChange.GONE for field in sizes if field not in declared}
-
-
-def _describe_preview(entry: SecretPreview) -> str:
-    """Summarize a preview for the table, for example `password changed; user the same`."""
-    parts = []
-    for kind in FieldChange:
-        if fields := [field for field, change in entry.fields.items() if change == kind]:
-            parts.append(f"{', '.join(fields)} {kind}")
-    parts += [f"granted to {', '.join(entry.given)}"] if entry.given else []
-    parts += [f"revoked from {', '.join(entry.taken)}"] if entry.taken else []
-    parts += ["validity window changed"] if entry.window else []
-    return "; ".join((*parts, *entry.rotation))
-
-
-def _read_optional[Data](
-    client: Client, route: routes.Route[Nothing, Any, Data], name: str, tolerated_code: str
-) -> Data | None:
-    """Send a read request, and return None if it is refused with `tolerated_code`."""
-    with Tolerating(tolerated_code):
-        return client.get(route, name).data
-    return None

@@ -3,6 +3,10 @@
 import base64
 import json
 
+import pytest
+
+READABLE = ("safesecrets", "safesecrets/value")
+
 
 def test_second_apply_changes_nothing(safe, server, tmp_path):
     (tmp_path / "pw").write_bytes(b"from a file\n")
@@ -131,3 +135,34 @@ def test_dry_run_does_not_compare_values_without_read_permission(safe, server):
         assert result.code == 0 and "perhaps updated" in result.text and "raftsafe-revealer" in result.error
     preview = safe("apply", "--dry-run", "-f", "-", stdin=b"secrets: {a/b: {value: new}}")
     assert preview.code == 0 and "the real run would be refused" in preview.error and "a/b" in preview.text
+
+
+@pytest.mark.parametrize("may_write", [True, False])
+def test_dry_run_of_many_secrets_sends_few_requests_and_reveals_nothing(safe, server, audited, may_write):
+    def declared(word):
+        lines = (f"  a/s{number}: {{fields: {{user: me, pw: {word}}}}}\n" for number in range(40))
+        return ("secrets:\n" + "".join(lines)).encode()
+
+    assert safe("apply", "-f", "-", stdin=declared("old")).code == 0
+    if not may_write:
+        rights = server.node.authorizer.rights
+        reader = {(verb, resource, "*", "*") for verb in ("get", "list") for resource in READABLE}
+        rights.update(dict.fromkeys(rights, reader | {("create", "safesecrets/value", "*", "*")}))
+    audited.clear()
+    result = safe("apply", "--dry-run", "-f", "-", stdin=declared("new"))
+    assert result.text.count("pw changed; user the same") == 40, result.error
+    assert "admin.secret.value" not in {line["event"] for line in audited}
+    assert 0 < len({line["request_id"] for line in audited}) < 10
+
+
+@pytest.mark.parametrize("verbs", [("get", "list"), ("get", "list", "create", "update")])
+def test_dry_run_confirms_no_guess_of_a_value_that_the_user_may_not_read(safe, server, verbs):
+    safe("apply", "-f", "-", stdin=b"secrets: {a/b: {fields: {pin: '1234', note: x}}}")
+    rights = server.node.authorizer.rights
+    rights.update({user: {(verb, "safesecrets", "*", "*") for verb in verbs} for user in rights})
+    right, wrong = (
+        safe("apply", "--dry-run", "--json", "-f", "-", stdin=b"secrets: {a/b: {fields: {pin: '%s', note: xx}}}" % pin)
+        for pin in (b"1234", b"9999")
+    )
+    assert right == wrong
+    assert json.loads(right.text)["secrets"][0]["fields"] == {"pin": "perhaps changed", "note": "changed"}
