@@ -129,6 +129,12 @@ def _place(number: int) -> tuple[str, str]:
     return NAMESPACES[namespace], f"app-{position // PODS_PER_WORKLOAD}"
 
 
+def _secrets(namespace: str, workload: str) -> list[str]:
+    """Return the secrets that a workload names, which are all that the scenarios grant to it."""
+    own = [f"{namespace}/own"] if workload == "app-0" else []
+    return ["team-0/all", "team-0/applied", "team-0/later", f"{namespace}/wide", *own]
+
+
 def _pod_path(number: int) -> str:
     return f"/api/v1/namespaces/{_place(number)[0]}/pods/{fleet.pod_name(number)}"
 
@@ -140,7 +146,8 @@ def _create_workload(plane: ControlPlane, namespace: str, name: str, numbers: li
         "image": "example.com/app:1",
         "env": [{"name": f"SETTING_{setting}", "value": "value"} for setting in range(10)],
     }
-    annotations = {"raftsafe.io/inject": "true", "raftsafe.io/notify": "restart"}
+    secrets = ", ".join(_secrets(namespace, name))
+    annotations = {"raftsafe.io/inject": "true", "raftsafe.io/secrets": secrets, "raftsafe.io/notify": "restart"}
     spec = {"nodeName": "worker", "serviceAccountName": name, "containers": [container]}
     template = {"metadata": {"labels": {"app": name}, "annotations": annotations}, "spec": spec}
     plane.create(f"/api/v1/namespaces/{namespace}/serviceaccounts", metadata={"name": name})
@@ -159,7 +166,7 @@ def _create_workload(plane: ControlPlane, namespace: str, name: str, numbers: li
 
 
 def _populate(plane: ControlPlane, pods: int) -> None:
-    plane.install("safe install --restart-workloads")
+    plane.install("safe install")
     for namespace in NAMESPACES:
         plane.create("/api/v1/namespaces", metadata={"name": namespace})
     workloads: dict[tuple[str, str], list[int]] = {}
@@ -187,6 +194,7 @@ def _running(build: builds.Build, plane: ControlPlane) -> Iterator[tuple[httpx.C
             "ca_file": str(store.folders.ca_file),
             "ports": [store.ports.nodes[0].delivery],
             "tokens": {number: _sidecar_token(plane, number) for number in range(len(NAMESPACES))},
+            "want": {number: _secrets(*_place(number)) for number in range(len(NAMESPACES))},
             "is_notified": False,
         }
         sidecars = stack.enter_context(fleet.start(len(NAMESPACES), options, folder))

@@ -123,7 +123,7 @@ def _pod(number: int) -> dict[str, Any]:
         "name": fleet.pod_name(number),
         "namespace": namespace,
         "labels": {"app": workload},
-        "annotations": {"raftsafe.io/inject": "true", **restarts},
+        "annotations": {"raftsafe.io/inject": "true", "raftsafe.io/secrets": SECRET, **restarts},
         "ownerReferences": [owner],
     }
     return {
@@ -191,7 +191,9 @@ def _installation(folder: Path) -> Iterator[Store]:
             config = json.loads(plane.kubeconfig.read_text("utf-8"))
             config["users"][0]["user"] = {"token": token}
             plane.kubeconfig.write_text(json.dumps(config), "utf-8")
-            plane.shell("safe install | kubectl apply -f - && kubectl -n raftsafe scale statefulset --all --replicas 1")
+            # The Event about a workload that may not be restarted marks the end of safe-control's first pass.
+            plane.shell("safe install --no-restart-workloads | kubectl apply -f -")
+            plane.shell("kubectl -n raftsafe scale statefulset --all --replicas 1")
             if (put := store.safe("put", SECRET, "--for", "*/*", stdin=b"value")).code:
                 raise BenchError(put.err)
             with kubelet.as_pod(store):
@@ -205,6 +207,7 @@ def _sidecars(store: Store, count: int) -> Iterator[None]:
         "ca_file": str(store.folders.ca_file),
         "ports": [store.ports.nodes[0].delivery],
         "tokens": {number: store.sidecar_token(number) for number in range(count)},
+        "want": dict.fromkeys(range(count), (SECRET,)),
     }
     with fleet.start(count, options, store.plane.folder) as sidecars:
         sidecars.wait(lambda state: state.streams.total() == count, TIMEOUT_SECONDS)

@@ -61,19 +61,16 @@ def folder(document: Document) -> str:
 
 
 def installation(*options: str) -> list[Document]:
-    """What `safe install` prints. `options`: for its volumes."""
+    """What `safe install` prints with only these options, and the tests' images."""
     images = ["--image", IMAGES["node"], "--control-image", IMAGES["control"], "--sidecar-image", IMAGES["sidecar"]]
-    return printed(SAFE, *images, *options)
-
-
-def printed(safe: tuple[str, ...], *options: str) -> list[Document]:
-    """By the `install` of any version."""
-    return list(yaml.safe_load_all(_text(*safe, "install", *options)))
+    return list(yaml.safe_load_all(_text(*images, *options)))
 
 
 @functools.cache
-def _text(*command: str) -> str:
-    return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
+def _text(*options: str) -> str:
+    env = os.environ | {"KUBECONFIG": os.devnull}  # otherwise it keeps the options of the cluster's store
+    command = [*SAFE, "install", *options]
+    return subprocess.run(command, env=env, capture_output=True, text=True, check=True, timeout=60).stdout
 
 
 def labels(document: Document) -> dict[str, str]:

@@ -321,12 +321,12 @@ class Driver:
         return out
 
     def trouble(self) -> Document:
-        """The first thing that `safe doctor` says, empty if nothing is wrong but that backups and strict reveal are off."""
+        """The first thing that `safe doctor` says, empty if nothing is wrong but that there is no backup."""
         code, out, errors = self._safe("doctor", "--json")
         if not out:
             raise UnavailableError(f"safe doctor: code {code}, {errors}")
         first: Document = json.loads(out)["checks"][0]
-        return first if first["level"] in ("FAIL", "warn") and first["check"] not in ("backups", "reveal") else {}
+        return first if first["level"] in ("FAIL", "warn") and first["check"] != "backups" else {}
 
     def advised(self, cause: str) -> str:
         """The command that `safe doctor` advises if this is the first thing it says; "" if it is not, or nothing is

@@ -48,8 +48,12 @@ def rotates(driver: Driver, value: str) -> None:
 
 
 def begins(driver: Driver, documents: list[Document]) -> None:
-    """A store that is ready, with somebody who may write, and a webhook that answers."""
     driver.install(documents)
+    becomes_usable(driver)
+
+
+def becomes_usable(driver: Driver) -> None:
+    """A store that is ready, with somebody who may write, and a webhook that answers."""
     driver.wait_ready(3)
     control = f"/apis/apps/v1/namespaces/{STORE}/deployments/safe-control"
     driver.until(

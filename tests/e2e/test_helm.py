@@ -72,10 +72,10 @@ def uninstall(driver: Driver, major: int, *flags: str) -> None:
     assert driver.api.get(HOOKS) is None and driver.api.get(SET) is None and driver.api.get(PRIORITY) is None
 
 
-def test_upgrade_from_the_last_release_with_reused_values_and_backups(driver: Driver, charts: Path) -> None:
+def test_upgrade_from_the_last_release_with_backups(driver: Driver, charts: Path) -> None:
     helm(4, "install", charts / "old", "--create-namespace", *WAIT)
     driver.safe("put", f"{APP}/db", "--for", f"{APP}/*", "--timeout", "120", stdin=b"kept", account="")
-    helm(4, "upgrade", charts / "new", "--reuse-values", "--set", "backup.schedule=@yearly", *WAIT)
+    helm(4, "upgrade", charts / "new", "--reset-then-reuse-values", "--set", "backup.schedule=@yearly", *WAIT)
     runs(driver, VERSION)
     assert driver.api.get(BACKUPS)["status"]["phase"] == "Bound"
 

@@ -219,9 +219,6 @@ def test_the_life_of_a_safesecret(driver: Driver) -> None:
         conditions = ((resource or {}).get("status") or {}).get("conditions") or ()
         return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
 
-    def version(*command: str, stdin: bytes = b"") -> int:
-        return int(json.loads(driver.safe(*command, "--json", stdin=stdin))["version"])
-
     web = driver.app_pod("web")
     resource = driver.make(sealed("from git"))
     driver.until(lambda: ready(driver.find(resource)), "the SafeSecret is ready")
@@ -229,15 +226,13 @@ def test_the_life_of_a_safesecret(driver: Driver) -> None:
     path = f"{folder(resource)}/sealed"
     driver.api.patch(path, {"spec": sealed("from git again")["spec"]})
     driver.arrives(web, "sealed", "from git again")
-    # The controller may repair this before the pod has it, so the versions show the drift.
-    by_hand = version("put", f"{APP}/sealed", "--for", f"{APP}/web", "--timeout", "120", stdin=b"by hand")
-    driver.api.patch(path, {"metadata": {"annotations": {"e2e": "look"}}})
-    driver.until(lambda: version("get", f"{APP}/sealed") > by_hand, "the drift is repaired")
+    driver.safe("put", f"{APP}/sealed", stdin=b"by hand", code=1)
     driver.safe("rollout", "status", f"{APP}/sealed", "--wait", "--timeout", "120")
-    driver.arrives(web, "sealed", "from git again")
     driver.remove(resource)
     driver.until(lambda: driver.find(resource) is None, "the SafeSecret is gone")
-    driver.arrives(web, "sealed", "")
+    assert driver.safe("get", f"{APP}/sealed", "--reveal", account="") == "from git again"
+    driver.put("sealed", "by hand")
+    driver.arrives(web, "sealed", "by hand")
 
 
 def test_the_doctor_names_a_webhook_that_is_away(driver: Driver) -> None:

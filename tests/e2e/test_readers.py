@@ -87,7 +87,7 @@ def shop() -> Iterator[Namespace]:
             pod("web", manifests.replacing("moved"), "kept", "moved"),
             pod("stranger", INJECT, "kept", account="stranger"),
             pod("unlimited", INJECT),
-            pod("limited", manifests.replacing("other", secrets="(referenced)"), "other"),
+            pod("limited", manifests.replacing("other"), "other"),
         )
         running(space, "web")
         yield space
@@ -179,7 +179,7 @@ def test_a_restored_pod_uses_and_reports_the_current_version(shop: Namespace) ->
         return {each["pod"]: each["in_use"] for each in status["pods"] if each["pod"] in ("original", "restored")}
 
     shop.put({"db": {"password": b"first"}})
-    shop.create(pod("original", manifests.replacing("db", secrets="(referenced)"), "db"))
+    shop.create(pod("original", manifests.replacing("db"), "db"))
     original = running(shop, "original")
     shop.put({"db": {"password": b"second"}})
     shop.wait("the files have the new value", lambda: "second" in seen_by(shop, "original"))

@@ -23,7 +23,7 @@ OWN_ROLES = {
     "read-only-wildcard": (["*"], ["get", "list", "watch"]),
 }
 REVEALS = {
-    # role: (without the option, with it)
+    # role: (with --no-strict-reveal, by default)
     "cluster-admin": (True, True),
     "raftsafe-revealer": (True, True),
     "raftsafe-viewer": (False, False),
@@ -63,7 +63,7 @@ def is_strict(space: Namespace) -> bool:
 def switch(space: Namespace, strict: bool) -> None:
     if is_strict(space) == strict:
         return
-    variable = "SAFE_STRICT_REVEAL=true" if strict else "SAFE_STRICT_REVEAL-"
+    variable = f"SAFE_STRICT_REVEAL={json.dumps(strict)}"
     space.lab.kubectl("-n", STORE, "set", "env", "statefulset/safe", "--containers=node", variable)
     space.lab.kubectl("-n", STORE, "rollout", "status", "statefulset/safe", "--timeout=10m")
     assert is_strict(space) == strict
@@ -71,12 +71,12 @@ def switch(space: Namespace, strict: bool) -> None:
 
 @pytest.fixture(scope="module")
 def restored_afterwards(shop: Namespace) -> Iterator[None]:
-    before = is_strict(shop)
+    assert is_strict(shop)
     yield
-    switch(shop, before)
+    switch(shop, True)
 
 
-@pytest.fixture(scope="module", params=[False, True], ids=["off", "on"])
+@pytest.fixture(scope="module", params=[True, False], ids=["on", "off"])
 def strict(request: pytest.FixtureRequest, shop: Namespace, restored_afterwards: None) -> bool:
     switch(shop, request.param)
     return bool(request.param)
@@ -114,8 +114,3 @@ def test_role(shop: Namespace, strict: bool, role: str) -> None:
     permitted = doctor_says_of(shop, role, "access")["what"].partition("not ")[0]
     assert ("reveal" in permitted) == reveals
     assert "unless" not in permitted
-
-
-def test_doctor_warns_while_it_is_off(shop: Namespace, strict: bool) -> None:
-    (finding,) = (each for each in shop.store.ask("doctor")["checks"] if each["check"] == "reveal")
-    assert finding["level"] == ("ok" if strict else "warn")

@@ -18,7 +18,6 @@ from raftsafe.client import tunnel
 from raftsafe.client.connection import TUNNEL_NAME, ClusterOptions, Connection
 from raftsafe.client.errors import ClientError
 from raftsafe.client.http import Client
-from raftsafe.client.rollouts import rollouts
 from raftsafe.install.installation import DELIVERY_AUDIENCE, DELIVERY_PORT
 from raftsafe.kube.transport.stream import TunneledTls
 from raftsafe.model.api import queries, requests, routes
@@ -33,7 +32,7 @@ pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is the
 RBAC = "rbac.authorization.k8s.io"
 THEM, US = f"{LAB}/editor", f"{APP}/editor"
 TILL = f"{APP}/till"
-"""A service account, and the secret that its pod uses. The pod names no secrets, so it takes all that are granted."""
+"""A service account, and the secret that its pod uses. The pod names no secrets, so it gets all of its namespace that are granted."""
 MIB = 1 << 20
 
 
@@ -86,27 +85,35 @@ def lab(driver: Driver, pod: str) -> Iterator[Client]:
             admin.send(routes.PURGE, each.name)
 
 
-def test_a_team_sees_only_counts_of_other_pods(driver: Driver, pod: str, lab: Client) -> None:
+@pytest.fixture
+def trusting(driver: Driver, lab: Client) -> Iterator[str]:
+    """The name of a pod of ours that asks for the other team's secret `ca`."""
     put(lab, "ca", 1, "*/*")
+    deployment = workload("Deployment", "trusting", WAITS, **{"raftsafe.io/secrets": f"{LAB}/ca"})
+    deployment["spec"]["template"]["spec"]["serviceAccountName"] = "till"
+    driver.make(deployment)
+    yield (name := driver.app_pod("trusting"))
+    driver.remove(deployment)
+    driver.until(lambda: driver.api.get(f"/api/v1/namespaces/{APP}/pods/{name}") is None, "that pod is gone")
+
+
+def test_a_team_sees_only_counts_of_other_pods(driver: Driver, trusting: str) -> None:
     wait = ("rollout", "status", f"{LAB}/ca", "--wait", "--timeout", f"{min(PATIENCE, 600):g}", "--json")
     whole, counted = driver.safe(*wait), driver.safe(*wait, account=THEM)
-    assert pod in whole and json.loads(counted)["current"] == json.loads(whole)["current"] >= 1
+    assert trusting in whole and json.loads(counted)["current"] == json.loads(whole)["current"] == 1
     history = driver.safe("history", f"{LAB}/ca", "--pods", account=THEM)
     assert "in other namespaces" in history
-    assert not any(name in text for name in ("till", f'"{APP}"', f"{APP}/") for text in (counted, history))
+    assert not any(name in text for name in ("till", trusting, f'"{APP}"', f"{APP}/") for text in (counted, history))
     driver.safe("sidecars", account=THEM, code=1)
     driver.safe("get", TILL, account=THEM, code=1)
 
 
-def test_grants_to_everybody_do_not_crowd_out_own_secrets(driver: Driver, pod: str, lab: Client) -> None:
+def test_grants_to_everybody_do_not_reach_a_pod_that_did_not_ask(driver: Driver, pod: str, lab: Client) -> None:
     for number in range(17):  # the volume has 16 MiB
         put(lab, f"bulk-{number}", MIB, "*/*")
-
-    def left_out() -> bool:
-        return {each.reason for each in rollouts.ask(lab, f"{LAB}/bulk-16").pods if each.connected} == {"left_out"}
-
-    driver.until(left_out, "the last one is left out")
     rotates(driver, pod, "own " * (MIB // 4))
+    files = driver.execute(APP, pod, "app", "ls", "-AR", "/run/secrets/raftsafe")
+    assert "till" in files and "bulk" not in files
 
 
 def test_a_quota_stops_one_team_only_and_it_cannot_raise_it(driver: Driver, pod: str, lab: Client) -> None:

@@ -1,25 +1,41 @@
-"""Upgrades an installation of the last release by applying this version's manifests, rolls it back, and upgrades it again.
+"""Upgrades a store of the last release as the manual says, rolls it back, and upgrades it again: with kubectl, and with Helm.
 
-It replaces test_life.py if RAFTSAFE_UPGRADE_FROM names the `safe` of that release. That release's images must be loaded
-as localhost/raftsafe/NAME:old. Each test depends on the previous one.
+The store has default options and backups. Its users are a moved Helm release under continuous requests, an application
+that watches a file, and SafeSecrets. This file replaces test_life.py if RAFTSAFE_UPGRADE_FROM names the `safe` of that
+release. It needs the lab, with that release's images. Each test depends on the previous one.
 """
 
 import json
-import os
 import shlex
 import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 
+from raftsafe.model.levels import Level
+
 from ..lab import images
-from .documents import APP, IMAGES, SAFE, Document, folder, installation, is_ready, printed, workload
-from .driver import PODS, REASON, Driver, said
-from .steps import begins, uids, uninstalls_completely
+from ..lab.host import LabError
+from ..lab.lab import Lab
+from .applications.load import REQUEST_PAUSE_SECONDS, repeating
+from .charts import manifests, report
+from .charts.guide import Release
+from .charts.guide_chart import BACKUP_HOOK, Chart
+from .charts.namespace import Namespace
+from .documents import APP, IMAGES, LAB, SAFE, STORE, Document, is_ready, workload
+from .driver import PATIENCE, PODS, REASON, Driver, said
+from .healing.store import Store
+from .installers import OLD, SCHEDULE, Helm, Installer, Kubectl, guide_block
+from .steps import WAITS, becomes_usable, uids, uninstalls_completely
 
 pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there")
-OLD = tuple(shlex.split(os.environ.get("RAFTSAFE_UPGRADE_FROM", "")))
+OLD_HOOK = ["/.raftsafe/variables/..safe-env", "--exec", "/.raftsafe", report.PROGRAM, "hook"]
+"""The manual of 0.11.0 has users put the launcher in front of a backup hook."""
+FOREIGN = f"{LAB}/ca"
+"""Another team's secret, which the Deployment `batch` reads without naming it."""
 WATCHES = """
 import pathlib, signal, sys, time
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
@@ -42,9 +58,17 @@ def image(pod: Document, container: str) -> str:
     return str(next(each["image"] for each in containers if each["name"] == container))
 
 
-def app(driver: Driver) -> Document:
-    found: Document = driver.api.get(f"/api/v1/namespaces/{APP}/pods/{driver.app_pod('web')}")
+def app(driver: Driver, name: str = "web") -> Document:
+    found: Document = driver.api.get(f"/api/v1/namespaces/{APP}/pods/{driver.app_pod(name)}")
     return found
+
+
+def next_pod(driver: Driver, name: str) -> Document:
+    """Delete the pod of a Deployment, and return the one that replaces it."""
+    old = driver.app_pod(name)
+    driver.api.delete(f"/api/v1/namespaces/{APP}/pods/{old}")
+    driver.until(lambda: driver.app_pod(name) != old, "another pod is in its place")
+    return app(driver, name)
 
 
 def rotates(driver: Driver, number: int) -> float:
@@ -56,14 +80,10 @@ def rotates(driver: Driver, number: int) -> float:
     return seconds
 
 
-def old_installation(driver: Driver) -> list[Document]:
-    return printed(OLD, *images.install_options(images.OLD_TAG), *driver.storage.options)
-
-
-def replaces_nodes(driver: Driver, documents: list[Document], number: int) -> int:
-    """Apply manifests, and write the values after `number` until all nodes are replaced. Return the last value."""
+def replaces_nodes(driver: Driver, change: Callable[[], None], number: int) -> int:
+    """Change the store, and write the values after `number` until all its pods are replaced. Return the last value."""
     old_nodes, first = uids(driver), number
-    driver.install(documents)
+    change()
     began, slowest = time.monotonic(), 0.0
     while uids(driver) & old_nodes:
         number += 1
@@ -71,6 +91,7 @@ def replaces_nodes(driver: Driver, documents: list[Document], number: int) -> in
         there = [each for each in driver.pods().values() if is_ready(each)]
         assert len(there) >= 2, f"only {len(there)} nodes are ready"
     driver.wait_ready(3, old_nodes)
+    driver.typed(f"kubectl -n {STORE} rollout status deployment/safe-control")
     said(f"{number - first} writes in {time.monotonic() - began:.0f} s, none failed, the slowest took {slowest:.1f} s")
     return number
 
@@ -79,78 +100,199 @@ def node_images(driver: Driver) -> set[str]:
     return {image(each, "node") for each in driver.pods().values()}
 
 
+def backs_up(installer: Installer, job: str) -> Document:
+    """Run the scheduled backup, and return its Job."""
+    installer.shell(f"kubectl -n {STORE} create job {job} --from=cronjob/safe-backup")
+    installer.shell(f"kubectl -n {STORE} wait --for=condition=complete job/{job} --timeout={PATIENCE:g}s")
+    return dict(installer.lab.get("-n", STORE, "job", job))
+
+
+def backup_files(lab: Lab) -> set[Path]:
+    return set(lab.volume(STORE, "safe-backup").path.glob("*.backup"))
+
+
+def upgrade_warnings(driver: Driver) -> list[str]:
+    checks = json.loads(driver.safe("doctor", "--json", account=""))["checks"]
+    return [each["what"] for each in checks if each["check"] == "upgrade" and each["level"] != "ok"]
+
+
+def declared_values(driver: Driver) -> dict[str, str]:
+    return {name: driver.safe("get", f"{APP}/{name}", "--reveal", account="") for name in ("used", "adopted", "key")}
+
+
+@pytest.fixture(scope="module", params=[Kubectl, Helm], ids=["kubectl", "helm"], autouse=True)
+def installer(request: pytest.FixtureRequest, driver: Driver, tmp_path_factory: pytest.TempPathFactory) -> Installer:
+    """A store of the last release."""
+    if driver.api.get(f"/api/v1/namespaces/{APP}") is None:  # the other installer's last test has deleted it
+        assert driver.begin() == []
+    installer: Installer = request.param(Lab(), tmp_path_factory.mktemp("installer"))
+    installer.install_old()
+    driver.program = OLD
+    becomes_usable(driver)
+    return installer
+
+
 @pytest.fixture(scope="module")
-def before() -> dict[str, Any]:
+def before(installer: Installer) -> dict[str, Any]:
     """What a later test has to know of an earlier one."""
     return {}
 
 
-def test_the_last_release_is_used(driver: Driver, before: dict[str, Any]) -> None:
-    driver.program = OLD
-    begins(driver, old_installation(driver))
+@pytest.fixture(scope="module")
+def release(installer: Installer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
+    """A Helm release that the old `safe` has moved to the store, and whose Secret is deleted."""
+    lab, folder = installer.lab, tmp_path_factory.mktemp("release")
+    report.load_images(lab)
+    lab.machines[0].inside.enter_network()  # from which the Service can be reached
+    release = Release(Namespace(Store(lab), "upgrade", PATIENCE), Chart("RollingUpdate"), folder)
+    release.install()
+    release.set_values(existingSecret="db")
+    release.shell(f'safe() {{ {shlex.join(OLD)} "$@"; }}\n{release.page.prepare}')
+    values = yaml.safe_load((folder / "raftsafe.yaml").read_text())
+    values["podAnnotations"][BACKUP_HOOK] = json.dumps(OLD_HOOK)
+    (folder / "raftsafe.yaml").write_text(yaml.safe_dump(values))
+    release.shell(release.page.upgrade)
+    release.require_one_rollout(injected=True)
+    release.shell(release.page.delete)
+    yield release
+    lab.kubectl("delete", "namespace", release.namespace.name, "--ignore-not-found")
+
+
+@pytest.fixture(scope="module")
+def failures(release: Release) -> Iterator[list[str]]:
+    """The release's failed requests. The requests go on until the installer's last test has ended."""
+    found: list[str] = []
+
+    def request() -> None:
+        try:
+            release.request()
+        except (OSError, LabError) as error:
+            found.append(f"{time.strftime('%H:%M:%S')} {error}")
+
+    with repeating(request, REQUEST_PAUSE_SECONDS):
+        yield found
+
+
+def test_the_last_release_is_used(driver: Driver, installer: Installer, before: dict[str, Any]) -> None:
     driver.safe("put", f"{APP}/db", "--for", f"{APP}/*", stdin=b"1")
+    driver.safe("put", FOREIGN, "--for", f"{APP}/batch", stdin=b"foreign")
     driver.make(workload("Deployment", "web", ["python3", "-c", WATCHES]))
+    driver.make(workload("Deployment", "batch", WAITS))
     rotates(driver, 2)
-    text = driver.safe("seal", f"{APP}/sealed", "--for", f"{APP}/web", stdin=b"sealed before")
-    before["sealed"] = driver.make(yaml.safe_load(text))
-    driver.arrives(driver.app_pod("web"), "sealed", "sealed before")
     before["web"], before["number"] = app(driver), 2
     assert image(before["web"], "raftsafe-sidecar") != IMAGES["sidecar"]
 
+    installer.shell(shlex.join([*OLD, "backup", "keygen", "recovery.key"]))
+    backs_up(installer, "before")
+    before["backups"] = backup_files(installer.lab)
+    assert before["backups"]
 
-def test_nodes_are_replaced_one_at_a_time_while_it_is_written(driver: Driver, before: dict[str, Any]) -> None:
+
+def test_the_last_release_stores_safesecrets_with_delete(driver: Driver, before: dict[str, Any]) -> None:
+    """A workload uses the first secret, the second is older than its SafeSecret, and the third is generated."""
+    driver.safe("put", f"{APP}/adopted", stdin=b"older")
+    texts = (
+        driver.safe("seal", f"{APP}/used", "--for", f"{APP}/web", stdin=b"sealed before"),
+        driver.safe("seal", f"{APP}/adopted", stdin=b"older"),
+        driver.safe("seal", f"{APP}/key", "--generate", "value=base64:32", "--rotate-every", "never"),
+    )
+    before["safesecrets"] = [yaml.safe_load(text) for text in texts]
+    for each in before["safesecrets"]:
+        each["spec"]["deletionPolicy"] = "Delete"  # the default of 0.11.0, but not of a later commit
+        driver.make(each)
+    driver.typed(f"kubectl -n {APP} wait safesecrets --all --for=condition=Ready --timeout={PATIENCE:g}s")
+    before["values"] = declared_values(driver)
+
+
+@pytest.mark.usefixtures("failures")
+def test_the_check_before_the_upgrade_names_only_the_workload_that_would_lose_a_file(driver: Driver) -> None:
+    said(driver.safe("doctor", account=""))
     driver.program = SAFE
-    before["number"] = replaces_nodes(driver, installation(*driver.storage.options), before["number"])
+    nodes = json.loads(driver.safe("status", "--json"))["nodes"]
+    if nodes[0]["newest_level"] < Level.PLANS:  # a later commit has never delivered that file
+        (warning,) = upgrade_warnings(driver)
+        assert f"Deployment {APP}/batch" in warning and FOREIGN in warning
+    remedy = {"spec": {"template": {"metadata": {"annotations": {"raftsafe.io/secrets": FOREIGN}}}}}
+    driver.api.patch(f"/apis/apps/v1/namespaces/{APP}/deployments/batch", remedy)
+    driver.typed(f"kubectl -n {APP} rollout status deployment/batch")
+    assert upgrade_warnings(driver) == []
+
+
+def test_nodes_are_replaced_one_at_a_time_while_it_is_written(
+    driver: Driver, installer: Installer, before: dict[str, Any]
+) -> None:
+    before["number"] = replaces_nodes(driver, installer.upgrade, before["number"])
     assert node_images(driver) == {IMAGES["node"]}
 
 
-def test_the_rollback_works_in_the_same_way(driver: Driver, before: dict[str, Any]) -> None:
-    before["number"] = replaces_nodes(driver, old_installation(driver), before["number"])
+def test_the_rollback_works_in_the_same_way(driver: Driver, installer: Installer, before: dict[str, Any]) -> None:
+    before["number"] = replaces_nodes(driver, installer.roll_back, before["number"])
     assert node_images(driver) == {f"localhost/raftsafe/node:{images.OLD_TAG}"}
 
 
-def test_the_upgrade_works_again_after_the_rollback(driver: Driver, before: dict[str, Any]) -> None:
-    before["number"] = replaces_nodes(driver, installation(*driver.storage.options), before["number"])
+def test_the_upgrade_works_again_after_the_rollback(
+    driver: Driver, installer: Installer, before: dict[str, Any]
+) -> None:
+    before["number"] = replaces_nodes(driver, installer.upgrade, before["number"])
     assert node_images(driver) == {IMAGES["node"]}
+    said(installer.shell(guide_block("safe doctor -f")))
 
 
-def test_the_old_sidecar_is_served_by_the_new_nodes(driver: Driver, before: dict[str, Any]) -> None:
+def test_the_old_sidecars_are_served_by_the_new_nodes(driver: Driver, before: dict[str, Any], release: Release) -> None:
     rotates(driver, before["number"] + 1)
     web = app(driver)
     assert web["metadata"]["uid"] == before["web"]["metadata"]["uid"]
-    assert {each["restartCount"] for each in web["status"]["initContainerStatuses"]} == {0}
+    statuses = (*web["status"]["initContainerStatuses"], *web["status"]["containerStatuses"])
+    assert {each["restartCount"] for each in statuses} == {0}
     log = driver.api.text(f"/api/v1/namespaces/{APP}/pods/{web['metadata']['name']}/log", container="app")
     assert log == "", "the application's file was missing, torn or older"
+    release.require_healthy_pods(injected=True)
 
 
-def test_a_new_pod_gets_the_new_sidecar(driver: Driver, before: dict[str, Any]) -> None:
-    def replaced() -> bool:
-        pods = driver.api.items(PODS, labelSelector="app.kubernetes.io/component=control")
-        return [image(each, "control") for each in pods if is_ready(each)] == 2 * [IMAGES["control"]]
+def test_the_backups_are_kept_and_go_on(installer: Installer, before: dict[str, Any]) -> None:
+    assert installer.lab.get("-n", STORE, "cronjob", "safe-backup")["spec"]["schedule"] == SCHEDULE
+    (container,) = backs_up(installer, "after")["spec"]["template"]["spec"]["containers"]
+    assert container["image"] == IMAGES["node"]
+    assert backup_files(installer.lab) > before["backups"]
 
-    driver.until(replaced, "safe-control is of this version")
+
+def test_a_read_only_role_with_a_wildcard_reveals_no_value(driver: Driver) -> None:
+    rules = [{"apiGroups": ["raftsafe.io"], "resources": ["*"], "verbs": ["get", "list", "watch"]}]
+    role = manifests.named("Role", "read-only", "rbac.authorization.k8s.io/v1", rules=rules)
+    role["metadata"]["namespace"] = APP
+    driver.make(role)
+    driver.typed(f"kubectl -n {APP} create rolebinding read-only --role read-only --serviceaccount {APP}:once")
+    driver.until(lambda: driver.safe("get", f"{APP}/db", account=f"{APP}/once"), "the role reads the metadata")
+    assert driver.safe("get", f"{APP}/db", "--reveal", account=f"{APP}/once", code=1) == ""
+
+
+def test_new_pods_get_the_new_sidecar_and_their_secrets(
+    driver: Driver, before: dict[str, Any], release: Release
+) -> None:
     ours = driver.api.items(PODS, labelSelector="app.kubernetes.io/component in (node,control)")
     assert {each["spec"]["priority"] for each in ours if is_ready(each)} == {1_000_000_000}
-    name = before["web"]["metadata"]["name"]
-    driver.api.delete(f"/api/v1/namespaces/{APP}/pods/{name}")
-    driver.until(lambda: driver.app_pod("web") != name, "another pod is in its place")
-    assert image(app(driver), "raftsafe-sidecar") == IMAGES["sidecar"]
+    assert image(next_pod(driver, "web"), "raftsafe-sidecar") == IMAGES["sidecar"]
     rotates(driver, before["number"] + 2)
+    assert driver.file(next_pod(driver, "batch")["metadata"]["name"], f"@{FOREIGN}") == "foreign"
+    release.require_working_cron_job()
 
 
-def test_what_the_last_release_sealed_stays_valid(driver: Driver, before: dict[str, Any]) -> None:
-    """The controller opens it again after somebody has put another value: by itself if it has just begun."""
+def test_the_release_is_restarted_for_a_new_password_and_upgraded(release: Release, failures: list[str]) -> None:
+    release.change()
+    release.upgrade()
+    said(f"the release: {len(failures)} of {release.requests} requests failed")
+    assert failures == []
 
-    def version() -> int:
-        return int(json.loads(driver.safe("get", f"{APP}/sealed", "--json"))["version"])
 
-    web, first = driver.app_pod("web"), version()
-    driver.arrives(web, "sealed", "sealed before")
-    driver.safe("put", f"{APP}/sealed", "--for", f"{APP}/web", stdin=b"by hand")
-    path = f"{folder(before['sealed'])}/sealed"
-    driver.api.patch(path, {"metadata": {"annotations": {"e2e": "look"}}})
-    driver.until(lambda: version() == first + 2, "the sealed value is put again")
-    driver.arrives(web, "sealed", "sealed before")
+def test_the_old_safesecrets_are_deleted_and_recreated_without_a_loss(driver: Driver, before: dict[str, Any]) -> None:
+    """They also show that what the last release sealed stays valid."""
+    driver.typed(f"kubectl -n {APP} delete safesecrets --all")
+    assert declared_values(driver) == before["values"]
+    for each in before["safesecrets"]:
+        driver.make(each)
+    driver.typed(f"kubectl -n {APP} wait safesecrets --all --for=condition=Ready --timeout={PATIENCE:g}s")
+    assert declared_values(driver) == before["values"]
+    assert driver.file(driver.app_pod("web"), "used") == "sealed before"
 
 
 def test_the_doctor_finds_nothing_wrong(driver: Driver) -> None:
@@ -158,7 +300,6 @@ def test_the_doctor_finds_nothing_wrong(driver: Driver) -> None:
     said(driver.safe("doctor"))
 
 
-def test_uninstall_leaves_nothing(driver: Driver, before: dict[str, Any]) -> None:
-    driver.remove(before["sealed"])
-    driver.until(lambda: driver.find(before["sealed"]) is None, "the SafeSecret is gone")
+def test_uninstall_leaves_nothing(driver: Driver, installer: Installer, release: Release) -> None:
+    installer.shell(f"kubectl delete safesecrets --all -A; kubectl delete namespace {release.namespace.name}")
     uninstalls_completely(driver)

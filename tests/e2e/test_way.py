@@ -161,6 +161,7 @@ def install(shell: Shell) -> None:
     key = shell.home / "raftsafe-key.yaml"
     assert "root" in key.read_text() and key.stat().st_mode & 0o077 == 0
     shell("safe get raftsafe/proven-backup")
+    shell("kubectl -n raftsafe get cronjob safe-backup")  # the step after the backups has kept them
     assert len(shell("kubectl -n raftsafe get servicemonitors,prometheusrules -o name").split()) == 2
     audited_by_name(shell)
 

@@ -17,8 +17,9 @@ from ..checkout import FOLDERS, source_roots
 from .host import ROOT, LabError, UnavailableError, run
 
 NAMES: Final = ("node", "sidecar", "control", "applier")
-OLD_TAG: Final = "old"
-"""The tag of another commit's images. Its version would not do, because that may be the checkout's too."""
+OLD_TAG: Final = "0.10.99"
+"""The tag of another commit's images. Its version would not do, because that may be the checkout's too. The tag looks
+like a release's, because an upgrade keeps an image with any other tag."""
 PACKAGES: Final = ("raftsafe", *FOLDERS)
 """What an image of any commit may have in its site-packages: the one package, or the three of 0.11.0."""
 

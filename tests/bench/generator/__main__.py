@@ -1,8 +1,8 @@
 """Runs thousands of simulated pods in one process, as a children.Child of generator/fleet.py.
 
 Its argument names a JSON file with `ca_file`, `ports`, `numbers` (one for each pod), and either `tokens` for sidecars or
-`key` for watchers of etcd. Each pod has its own TLS connection, and its own loopback address, as it has its own address
-in a cluster.
+`key` for watchers of etcd. `want` can have the secrets that each sidecar names. Each pod has its own TLS connection, and
+its own loopback address, as it has its own address in a cluster.
 """
 
 import gc
@@ -77,8 +77,8 @@ class Generator:
     def _conversation(self, options: dict[str, Any], number: int) -> Conversation:
         if "key" in options:
             return EtcdProtocol(self._totals, options["key"])
-        token = options["tokens"][str(number)]
-        return SidecarProtocol(self._totals, pod_name(number), token, options.get("is_notified", True))
+        token, want = options["tokens"][str(number)], options.get("want", {}).get(str(number), ())
+        return SidecarProtocol(self._totals, pod_name(number), token, options.get("is_notified", True), want)
 
     def _connect(self, pod: Pod, route: Route) -> Link:
         link = Link(self._poller, self._context, self._addresses[pod], route)

@@ -1,10 +1,11 @@
-"""Speaks the wire protocol (docs/internals/wire.md) as a sidecar does that asks for all its secrets and notifies nobody.
+"""Speaks the wire protocol (docs/internals/wire.md) as a sidecar does that notifies nobody.
 
 It writes no files, and does not validate what the node sends, which is most of what a real sidecar spends its time on.
 """
 
 import functools
 import time
+from collections.abc import Sequence
 from typing import Any, Final
 
 import msgpack
@@ -17,8 +18,6 @@ from raftsafe.sidecar.wire.protocol import VERSIONS
 from .conversation import StreamEnded, Totals
 
 LENGTH_BYTES: Final = 4
-VOLUME_BYTES: Final = 16 << 20
-VOLUME_INODES: Final = 100_000
 CACHED_FRAMES: Final = 256
 """A node sends the same bytes to thousands of pods, so each distinct frame is decoded only once."""
 HEALTHY_REPORT: Final = {"render": "", "notify": "", "notified": 0, "notify_failed": 0, "staleness_ms": 0, "unwell": ""}
@@ -38,7 +37,11 @@ def _pong(number: int) -> bytes:
 class SidecarProtocol:
     """The Conversation of one sidecar."""
 
-    def __init__(self, totals: Totals, pod: str, token: str, is_notified: bool = True) -> None:
+    def __init__(
+        self, totals: Totals, pod: str, token: str, is_notified: bool = True, want: Sequence[str] = ()
+    ) -> None:
+        self._want = want
+        """The secrets that it asks for. Without any, it gets those of its namespace."""
         self._is_notified = is_notified
         """Whether its application hears of changes. If not, a canary waits for it."""
         self.is_accepted = False
@@ -66,10 +69,8 @@ class SidecarProtocol:
             "agent": AGENT,
             "index": self._index,
             "have": self._versions,
-            "want": (),
+            "want": self._want,
             "mode": "run",
-            "room": VOLUME_BYTES,
-            "inodes": VOLUME_INODES,
         }
         if self._store:
             hello["store"] = self._store

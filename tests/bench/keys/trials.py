@@ -188,8 +188,8 @@ class Canary(Trial):
             self._wait_until_all_have(Key.OLD)
 
     def _remove(self) -> None:
-        # A SafeSecret that still exists would write the secret again.
-        self._kubectl("delete", "deployments,safesecrets", "--all", "--wait=false")
+        # The store refuses to purge a secret while its SafeSecret exists.
+        self._kubectl("delete", "deployments,safesecrets", "--all")
         super()._remove()
         self.store.safe("purge", self._secret, "--yes")
 

@@ -52,7 +52,8 @@ def run(plan: FootprintPlan, said: Callable[[str], None]) -> list[Line]:
 def install(kubectl: str, server: apiserver.Server) -> None:
     """The manifests as they are; nobody is there who would start pods of them."""
     printing = [*programs.command("safe"), "install"]
-    documents = subprocess.run(printing, env=programs.clean(os.environ), capture_output=True, check=True).stdout
+    env = programs.clean(os.environ) | {"KUBECONFIG": os.devnull}
+    documents = subprocess.run(printing, env=env, capture_output=True, check=True).stdout
     command = [kubectl, "--kubeconfig", str(server.kubeconfig()), "apply", "-f", "-"]
     done = subprocess.run(command, input=documents, capture_output=True, check=False)
     if done.returncode:

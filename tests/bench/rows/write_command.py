@@ -68,11 +68,7 @@ def _builds() -> Iterator[list[tuple[str, ...]]]:
 
 def _moved_deployment(name: str) -> dict[str, object]:
     container = {"name": "web", "image": "web:1", "command": ["/web"], "envFrom": [{"secretRef": {"name": "db"}}]}
-    annotations = {
-        "raftsafe.io/inject": "true",
-        "raftsafe.io/replace-secrets": "db",
-        "raftsafe.io/secrets": "(referenced)",
-    }
+    annotations = {"raftsafe.io/inject": "true", "raftsafe.io/replace-secrets": "db"}
     template = {
         "metadata": {"labels": {"app": name}, "annotations": annotations},
         "spec": {"schedulingGates": [{"name": "raftsafe.io/bench"}], "containers": [container]},

@@ -74,7 +74,7 @@ def prepare(closing: contextlib.ExitStack, machines: int = 3) -> Store:
             loading = pool.submit(load_image, lab, Path(folder) / "examples.tar")
             if not lab.kubectl("-n", NAMESPACE, "get", "statefulset", "safe", "--ignore-not-found"):
                 say("installing the store")
-                store.install("--restart-workloads")
+                store.install()
             loading.result()
     return store
 

@@ -81,7 +81,7 @@ def prepare(closing: contextlib.ExitStack) -> Store:
             lab.load(*archives)
     if not lab.kubectl("-n", NAMESPACE, "get", "statefulset", "safe", "--ignore-not-found"):
         say("installing the store")
-        store.install(*canary_pages.install_options())
+        store.install()
     report.load_images(lab)
     return store
 

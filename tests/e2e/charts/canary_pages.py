@@ -44,12 +44,6 @@ def deployment(page: Path) -> str:
     return commands
 
 
-def install_options() -> list[str]:
-    """Return the options with which the README installs the store."""
-    (options,) = re.findall(r"^safe install (.*)\| kubectl apply", README.read_text("utf-8"), re.MULTILINE)
-    return str(options).split()
-
-
 def _comparable(line: str) -> str:
     """Remove what differs between runs: the names of pods, times and durations."""
     return re.sub(r"\bweb-[\w-]+|\S+T\S+Z|about \d+ s", "*", line)

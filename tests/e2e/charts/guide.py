@@ -40,7 +40,6 @@ class Blocks(NamedTuple):
     """The page's code blocks, in their order."""
 
     prepare: str
-    backup_hook: str
     upgrade: str
     verify: str
     ask: str
@@ -60,33 +59,30 @@ class Release:
     def __init__(self, namespace: Namespace, chart: Chart, folder: Path) -> None:
         self.namespace, self.chart, self.folder = namespace, chart, folder
         self.page = Blocks.read(namespace.name)
-        self.password, self.version_and_color = b"", b"1.0.0 red"
+        self.address, self.version_and_color = "", b"1.0.0 red"
+        self.first_password = self.password = b""
         self.pods = self.requests = 0
         self.values: dict[str, str] = {}
-        self.file = folder / "raftsafe.yaml"
 
     def follow_guide(self) -> None:
+        self.install()
+        for step in (self.prepare, self.move, self.delete, self.change, self.upgrade, self.move_back):
+            stays_up = self.chart.replicas > 1 or step in (self.prepare, self.delete)
+            with repeating(self.request, 0.2) if stays_up else contextlib.nullcontext():
+                step()
+            say(f"{self.namespace.name}: {step.__name__} passed")
+        say(f"guide: {self.chart}: none of {self.requests} requests failed")
+
+    def install(self) -> None:
+        """Install the chart with its own Secret."""
         self.chart.write(self.folder / "chart", "1.0.0")
         (self.folder / "crane").write_text(CRANE)
         (self.folder / "crane").chmod(0o755)
         self.set_values(color="red")
         self.shell(f"helm install web ./chart -n {self.namespace.name} -f values.yaml --wait")
-        address = service_address(self.namespace)
-        self.password = get(address, PORT).split()[0]
+        self.address = service_address(self.namespace)
+        self.first_password = self.password = get(self.address, PORT).split()[0]
         self.require_one_rollout(injected=False)
-        passwords = (self.password, NEW_PASSWORD.encode())
-
-        def request() -> None:
-            self.requests += 1
-            response = get(address, PORT)
-            require(response.startswith(passwords) and response.endswith(passwords), f"it serves {response!r}")
-
-        for step in (self.prepare, self.move, self.delete, self.change, self.upgrade, self.move_back):
-            stays_up = self.chart.replicas > 1 or step in (self.prepare, self.delete)
-            with repeating(request, 0.2) if stays_up else contextlib.nullcontext():
-                step()
-            say(f"{self.namespace.name}: {step.__name__} passed")
-        say(f"guide: {self.chart}: none of {self.requests} requests failed")
 
     # The steps
 
@@ -94,12 +90,7 @@ class Release:
         self.namespace.put({"other": {"password": b"of another release"}})
         self.set_values(existingSecret="db")
         said = self.shell(self.page.prepare)
-        require(f"{BACKUP_HOOK} runs without" in " ".join(said.split()), f"the backup hook is not mentioned: {said}")
         require(not NOT_NEEDED.search(self.verify()), "the verification passes before the move")
-        self.file.write_text(
-            self.file.read_text().replace("\npodAnnotations:\n", f"\npodAnnotations:\n{self.page.backup_hook}")
-        )
-        said = self.shell(self.page.prepare)
         require(not OF_WORKLOADS.search(said), f"a correct move has a finding: {said}")
         require(f"next: {self.page.upgrade}" in said, f"the guide has another command: {said}")
         require("cannot be deleted yet" in said, f"the Secret may go before the move: {said}")
@@ -125,10 +116,7 @@ class Release:
             self.shell(self.page.delete)
         must_stay = self.chart.demands_secret or self.chart.keeps_writing or not self.chart.takes_existing
         require(self.has_secret() == must_stay, f"the Secret must {'stay' if must_stay else 'go'}: {said}")
-        self.namespace.kubectl("create", "job", "once", "--from=cronjob/cleanup")
-        self.namespace.wait("the CronJob runs", lambda: self.namespace.get("job", "once")["status"].get("succeeded"), 2)
-        self.require_values(self.namespace.kubectl("logs", "job/once", "-c", "web"))
-        self.namespace.kubectl("delete", "job", "once")
+        self.require_working_cron_job()
 
     def change(self) -> None:
         self.shell(self.page.change, stdin=NEW_PASSWORD)
@@ -147,7 +135,6 @@ class Release:
         self.require_one_rollout(injected=True)
 
     def move_back(self) -> None:
-        self.file.write_text(self.file.read_text().replace(self.page.backup_hook, ""))
         if self.chart.keeps_writing or not self.chart.takes_existing:
             require("would overwrite" in self.failure_of(self.page.move_back), "it moves back to another password")
             self.set_values(password=NEW_PASSWORD)
@@ -160,8 +147,18 @@ class Release:
 
     # What the application sees
 
+    def request(self) -> None:
+        self.requests += 1
+        response, passwords = get(self.address, PORT), (self.first_password, NEW_PASSWORD.encode())
+        require(response.startswith(passwords) and response.endswith(passwords), f"it serves {response!r}")
+
     def require_one_rollout(self, *, injected: bool) -> None:
-        """The step has replaced each pod once, like an ordinary upgrade, and no container has crashed."""
+        """The step has replaced each pod once, like an ordinary upgrade."""
+        self.pods += self.chart.replicas
+        self.require_healthy_pods(injected=injected)
+
+    def require_healthy_pods(self, *, injected: bool) -> None:
+        """No container has crashed, and no pod has started except in the expected rollouts."""
 
         def settled_pods() -> list[Document]:
             pods = self.namespace.get("pods", "--selector=app=web")["items"]
@@ -174,10 +171,15 @@ class Release:
             require(response == self.password + b" " + self.password, f"{name} serves {response!r}")
             require(not pod["status"]["containerStatuses"][0]["restartCount"], f"{name} has crashed")
             self.require_values(self.namespace.kubectl("exec", name, "-c", "web", "--", *hook))
-        self.pods += self.chart.replicas
         events = self.namespace.get("events", "--field-selector=reason=Scheduled")["items"]
         started = {each["involvedObject"]["uid"] for each in events if each["involvedObject"]["name"].startswith("web")}
         require(len(started) == self.pods, f"{len(started)} pods have started, not {self.pods}")
+
+    def require_working_cron_job(self) -> None:
+        self.namespace.kubectl("create", "job", "once", "--from=cronjob/cleanup")
+        self.namespace.wait("the CronJob runs", lambda: self.namespace.get("job", "once")["status"].get("succeeded"), 2)
+        self.require_values(self.namespace.kubectl("logs", "job/once", "-c", "web"))
+        self.namespace.kubectl("delete", "job", "once")
 
     def require_values(self, output: str) -> None:
         report = Report.parse(output)

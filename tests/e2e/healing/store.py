@@ -38,7 +38,7 @@ class Store:
 
     def install(self, *options: str, **settings: str) -> None:
         """`options`: of `safe install`. `settings`: of the nodes."""
-        documents = list(yaml.safe_load_all(run(*SAFE, "install", *options)))
+        documents = list(yaml.safe_load_all(run(*SAFE, "install", *options, env=self.lab.env)))
         (nodes,) = (each for each in documents if each["kind"] == "StatefulSet")
         variables = nodes["spec"]["template"]["spec"]["containers"][0]["env"]
         variables += [{"name": name, "value": value} for name, value in settings.items()]
@@ -65,7 +65,7 @@ class Store:
 
     def diagnosis(self) -> str:
         """The first finding of `safe doctor`; empty if nothing is wrong but that there is no backup."""
-        found = (each for each in self.ask("doctor")["checks"] if each["check"] not in ("backups", "reveal"))
+        found = (each for each in self.ask("doctor")["checks"] if each["check"] != "backups")
         return next((each["what"] for each in found if each["level"] in ("FAIL", "warn")), "")
 
     def pod(self, name: str) -> Any:

@@ -145,7 +145,8 @@ def wheel(site: Site, directory: Path, output: Output) -> None:
     printed = type_commands(site, directory, *steps, online=True)
     assert printed.splitlines()[-1].replace(" ", "") == "subject=CN=new", printed
     _check_images(site, output, site.registry, "example-nginx")
-    assert type_commands(site, directory, ".venv/bin/safe install") == (output.files / "install.yaml").read_text()
+    manifests = type_commands(site, directory, "KUBECONFIG=/dev/null .venv/bin/safe install")
+    assert manifests == (output.files / "install.yaml").read_text()
     type_commands(site, directory, ".venv/bin/safe doctor", online=True)
     pods = site.lab.get("-n", "example-nginx", "pods")["items"]
     assert [pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods] == [0, 0]

@@ -73,8 +73,8 @@ class Environment:
             yield
 
     def _remove(self) -> None:
-        # A SafeSecret that still exists would write the secret again.
-        self.kubectl("delete", "deployments,safesecrets", "--all", "--wait=false")
+        # The store refuses to purge a secret while its SafeSecret exists.
+        self.kubectl("delete", "deployments,safesecrets", "--all")
         self.kubectl("delete", "namespace", self.namespace, "--wait=false")
         for secret in (self.secret, *self.other_secrets):
             self.store.safe("purge", secret, "--yes")

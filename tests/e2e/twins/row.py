@@ -27,11 +27,7 @@ def first_finding(store: Store) -> str:
         raise LabError(f"safe doctor: exit code {done.returncode}: {done.stderr}") from None
     if "error" in answer:
         return answer["error"]["message"]
-    problems = (
-        each
-        for each in answer["checks"]
-        if each["level"] in ("FAIL", "warn") and each["check"] not in ("backups", "reveal")
-    )
+    problems = (each for each in answer["checks"] if each["level"] in ("FAIL", "warn") and each["check"] != "backups")
     return next((each["what"] for each in problems), "")
 
 
