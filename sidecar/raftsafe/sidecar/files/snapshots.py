@@ -13,6 +13,7 @@ file by the path, which leads to the current slot.
 """
 
 import contextlib
+import ctypes
 import heapq
 import os
 import time
@@ -21,16 +22,21 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import Final, NamedTuple
 
 from raftsafe.sidecar.files import tree
-from raftsafe.sidecar.files.tree import DATA, DATA_TMP, WriteError
+from raftsafe.sidecar.files.tree import DATA, DATA_TMP, SLOTS, WriteError
 from raftsafe.sidecar.wire import reasons
 
-SLOTS: Final = "..dirs"
 REUSE_AFTER_SECONDS: Final = 60
 """How long a slot stays empty, so that a slow reader finds a file missing, and not one of a later version."""
 MAX_SLOTS: Final = 16
 """A directory that has this many slots reuses them sooner, because each takes memory."""
 _GONE: Final = "..gone"
 """The target of a dangling link."""
+_AT_FDCWD: Final = -100
+_AT_SYMLINK_NOFOLLOW: Final = 0x100
+_UTIME_NOW: Final = (1 << 30) - 1
+_UTIME_OMIT: Final = (1 << 30) - 2
+
+_libc = ctypes.CDLL(None)
 
 
 class File(NamedTuple):
@@ -97,14 +103,15 @@ class Snapshots:
                     yield
                 continue
             differing = _differing_paths(top, files, current_slots.get(top))
-            if not differing:
-                used[top] = current_slots[top]
-                os.link(f"{self._root}/{current}/{top}", f"{base}/{top}", follow_symlinks=False)
-            else:
+            if differing:
                 changed[top] = differing
                 used[top] = self._take(top)
                 yield from self._fill(top, used[top], files, current)
-                os.symlink(f"..{used[top].removeprefix(self._root)}", f"{base}/{top}")
+                os.symlink(self._target(used[top]), f"{base}/{top}")
+            else:
+                used[top] = current_slots[top]
+                # A long target takes a page of the volume, so the snapshots share the link.
+                tree.share_link(f"{self._root}/{current}/{top}", f"{base}/{top}", self._target(used[top]))
             yield
         for top in current_slots.keys() - used.keys():
             changed[top] = _files_below(current_slots[top])
@@ -114,6 +121,7 @@ class Snapshots:
         for top, paths in self._unannounced.pop(name, {}).items():
             for slot in self._slots(top):
                 _announce_in(slot, paths)
+            self._announce_on_link(top)
 
     def announce_everywhere(self) -> None:
         """Tell the programs that watch any directory that its files may have changed. This never raises."""
@@ -121,6 +129,7 @@ class Snapshots:
             for slot in self._slots(top):
                 for directory, _, _ in os.walk(slot):
                     _rename_to_data(directory)
+            self._announce_on_link(top)
 
     def remove(self, name: str) -> bool:
         """Remove a snapshot and the files that only it has. Return False if any of them remains. This never raises."""
@@ -137,9 +146,21 @@ class Snapshots:
         paths = {path.removeprefix("/") for path in _files_below(base)}
         return paths | {top + path for top, slot in self._used.get(name, {}).items() for path in _files_below(slot)}
 
+    def _announce_on_link(self, top: str) -> None:
+        """Announce a change to a program that follows no link, and so watches the link itself, as watchdog does."""
+        kept = tree.kept_link(self._root, top)
+        with contextlib.suppress(OSError):
+            if tree.is_our_link(self._root, top) and not os.path.lexists(kept):
+                os.link(f"{self._root}/{top}", kept, follow_symlinks=False)
+        _touch(f"{self._root}/{top}")
+
     def _slots(self, top: str) -> list[str]:
         directory = f"{self._root}/{SLOTS}/{top}"
         return [f"{directory}/{name}" for name in _list(directory) if name.isdigit()]
+
+    def _target(self, slot: str) -> str:
+        """Return the path from a snapshot to a slot."""
+        return f"..{slot.removeprefix(self._root)}"
 
     def _temporary(self, top: str) -> str:
         """Return where a file is prepared, unseen by those who watch a slot."""
@@ -238,12 +259,16 @@ def _announce_in(slot: str, paths: Iterable[str]) -> None:
     """Announce a change of these files in each directory on the way to them."""
     directories = set()
     for path in paths:
-        # A program that finds no `..data` beside its file may wait for an event of the file itself.
-        with contextlib.suppress(OSError):
-            os.utime(slot + path, follow_symlinks=False)
+        _touch(slot + path)  # a program that finds no `..data` may wait for an event of the file itself
         directories |= {slot + path[:position] for position, character in enumerate(path) if character == "/"}
     for directory in directories:
         _rename_to_data(directory)
+
+
+def _touch(path: str) -> None:
+    """Cause the event of a write, if the path exists. os.utime() sets both times, which inotify reports like chmod."""
+    times = (ctypes.c_long * 4)(0, _UTIME_OMIT, 0, _UTIME_NOW)
+    _libc.utimensat(_AT_FDCWD, os.fsencode(path), times, _AT_SYMLINK_NOFOLLOW)
 
 
 def _rename_to_data(directory: str) -> None:

@@ -118,6 +118,14 @@ def link_or_copy(old: str, new: str, group: int | None) -> None:
             write(new, file.read(), stat.S_IMODE(os.fstat(file.fileno()).st_mode), group)
 
 
+def share_link(old: str, new: str, target: str) -> None:
+    """Give the symbolic link `old` a second name. If it is missing or that is forbidden, create a link to `target`."""
+    try:
+        os.link(old, new, follow_symlinks=False)
+    except FileNotFoundError, PermissionError:
+        os.symlink(target, new)
+
+
 def discard(path: str) -> None:
     """Delete a file if it exists."""
     with contextlib.suppress(FileNotFoundError):
@@ -142,6 +150,13 @@ def remove(path: str) -> bool:
 # The links that an application opens, `db -> ..data/db`: one for each secret or namespace in the volume.
 DATA: Final = "..data"
 DATA_TMP: Final = "..data_tmp"
+SLOTS: Final = "..dirs"
+"""Holds what outlasts the generations: see snapshots.py."""
+
+
+def kept_link(root: str, name: str) -> str:
+    """Return the second name of a directory's link, with which a watch on the link survives a withdrawal."""
+    return f"{root}/{SLOTS}/{name}/link"
 
 
 def is_our_link(root: str, name: str) -> bool:
@@ -160,14 +175,11 @@ def is_dangling_link(root: str, name: str) -> bool:
 def make_links(root: str, names: Set[str], created: list[str]) -> Iterator[None]:
     """Create the missing links, adding each to `created` and yielding after it. Raises OSError and WriteError."""
     for name in sorted(names):
-        try:
-            os.symlink(f"{DATA}/{name}", f"{root}/{name}")
-        except FileExistsError:
-            if not is_our_link(root, name):
-                raise WriteError(
-                    reasons.WRITE_FAILED, f"{root}/{name} already exists, and was not created by the sidecar"
-                ) from None
+        if is_our_link(root, name):
             continue
+        if os.path.lexists(f"{root}/{name}"):
+            raise WriteError(reasons.WRITE_FAILED, f"{root}/{name} already exists, and was not created by the sidecar")
+        share_link(kept_link(root, name), f"{root}/{name}", f"{DATA}/{name}")
         created.append(name)
         yield
 

@@ -141,14 +141,14 @@ def test_unchanged_secret_is_hard_linked_into_the_next_generation(files, memory)
 
 
 def test_file_is_copied_if_linking_is_forbidden(files, memory, monkeypatch):
-    apply(files, secret("shop/db"))
+    apply(files, secret("shop/db"), secret("shop/mail", user=b"u"))
 
     def forbidden(*_, **__):
         raise PermissionError(errno.EPERM, "not permitted")
 
     monkeypatch.setattr(os, "link", forbidden)
     apply(files, secret("shop/api"))
-    assert tree(memory) == {"db": b"v1", "api": b"v1"}
+    assert tree(memory) == {"db": b"v1", "api": b"v1", "mail/user": b"u"}
 
 
 def test_secret_changes_between_a_file_and_a_directory(files, memory):

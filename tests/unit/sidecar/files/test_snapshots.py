@@ -19,8 +19,9 @@ from raftsafe.sidecar.wire.messages import Secret
 
 from ....fakes.failing_os import Faulty, Full, calls
 
-MOVED_TO, DELETE, DELETE_SELF, MOVE_SELF = 0x80, 0x200, 0x400, 0x800
+MODIFY, MOVED_TO, DELETE, DELETE_SELF, MOVE_SELF = 0x2, 0x80, 0x200, 0x400, 0x800
 EVERY_CHANGE = 0xFCE
+DONT_FOLLOW = 0x2000000
 HEADER = struct.Struct("iIII")
 PATHS = ["token", "db/password", "@other/key", "@other/mail/password", "app.env", "conf/deep/app.yaml"]
 RENDERED = PATHS[-2:]
@@ -31,10 +32,10 @@ libc = ctypes.CDLL(None)
 class Program:
     """Reloads its file as Viper does: when an event in its directory finds that the path leads elsewhere."""
 
-    def __init__(self, path):
+    def __init__(self, path, flags):
         self._path = path
         self.descriptor = libc.inotify_init1(os.O_NONBLOCK)
-        assert libc.inotify_add_watch(self.descriptor, bytes(path.parent), EVERY_CHANGE) > 0
+        assert libc.inotify_add_watch(self.descriptor, bytes(path.parent), EVERY_CHANGE | flags) > 0
         self._resolved = path.resolve()
         self.value = path.read_bytes()
         self.events = []
@@ -91,8 +92,8 @@ class Pod:
         if sweep:
             self.files.sweep()
 
-    def watch(self, path):
-        self.programs.append(Program(self.visible / path))
+    def watch(self, path, flags=0):
+        self.programs.append(Program(self.visible / path, flags))
         return self.programs[-1]
 
     def values(self):
@@ -136,6 +137,17 @@ def test_program_sees_a_withdrawal_and_a_return_across_restarts_of_the_sidecar(p
         program.catch_up()
         pod.put(path, value)
         assert program.catch_up() == value
+
+
+@pytest.mark.parametrize("path", PATHS)
+def test_program_that_follows_no_link_sees_every_change(pod, path):
+    """Python's watchdog watches like that."""
+    program = pod.watch(path, DONT_FOLLOW)
+    for value in (b"second", b"third", None, b"fourth", b"fifth"):
+        program.events.clear()
+        pod.put(path, value)
+        assert program.catch_up() == value or value is None
+        assert {MODIFY, MOVED_TO} & {mask for mask, _ in program.events}
 
 
 def test_program_hears_nothing_of_other_secrets(pod):
@@ -211,7 +223,7 @@ def test_sidecar_takes_over_the_layout_without_slots(pod):
         slot = link.resolve()
         link.unlink()
         slot.rename(link)
-    assert tree.remove(f"{pod.visible}/{snapshots.SLOTS}")
+    assert tree.remove(f"{pod.visible}/{tree.SLOTS}")
     pod.start_sidecar()
     assert {(pod.visible / path).read_bytes() for path in PATHS} == {b"first"}
     pod.put("token", b"second")
