@@ -25,7 +25,7 @@ def generated_values(record: Record, fields: Collection[str], decrypt: Decrypt, 
     if settled.deleted and not across_deletion:
         return {}
     missing = set(fields) if settled.deleted else set(fields) - dict(settled.fields).keys()
-    found = {}
+    found: dict[str, bytes] = {}
     for version in reversed((*record.history, record.content(record.recipe))):
         if version.mark == DELETED and not across_deletion:
             break

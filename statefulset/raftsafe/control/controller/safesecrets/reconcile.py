@@ -53,6 +53,7 @@ BLOCKED: Final = "CanaryBlocked"
 WAITS: Final = "WaitsForRotation"
 UNDONE: Final = "CanaryUndone"
 STORED: Final = "Stored"
+INVALID: Final = "Invalid"
 REFUSED: Final = "ApplierRefused"
 STALLED: Final = "Stalled"
 """The type of the condition that stalled.py adds to a final failure."""
@@ -155,9 +156,19 @@ def decide(resource: Resource, stored: Secret | None, marks: Marks = None, now_m
         return None
     if version := _unrecorded_failed_version(resource, stored, marks):
         return RecordFailedCanary(version)
+    if marks and _is_refused_with_same_values(resource) and resource["status"]["version"] < min(marks):
+        # The store refuses a value that a user has replaced, but only while its history has that value.
+        raise InvalidSpec("a user may have replaced its sealed values long ago; seal the present values or new ones")
     has_canary = always_canary.has_canary(resource["spec"], stored, now_ms)
     body = structs.replace(declared_over(resource, stored), canary=has_canary)
     return None if _is_in_sync(resource, stored, body) else Apply(_without_redundant_clears(body, stored))
+
+
+def _is_refused_with_same_values(resource: Resource) -> bool:
+    """Return whether the store refuses the spec, although it has accepted these sealed values before."""
+    status = resource.get("status") or {}
+    is_refused = ready_condition(status).get("reason") == INVALID
+    return is_refused and "sealed" in resource["spec"] and status.get("sealedHash") == sealed_hash(resource)
 
 
 def _without_redundant_clears(body: Declared, stored: Secret | None) -> Declared:
@@ -195,11 +206,11 @@ def needs_marks(resource: Resource, version: int) -> bool:
     """Return whether the marks in the secret's history are needed to learn how this spec's canary ended.
 
     They are needed if the status does not record the outcome yet, and the store, which is now at `version`, has moved
-    on to another version.
+    on to another version. For a spec that is refused, they show how far back the history goes.
     """
     if on_trial(resource):
         return ready_condition(resource["status"]).get("reason") != UNDONE and resource["status"]["version"] != version
-    return version_before_pending_put(resource) not in (None, version)
+    return version_before_pending_put(resource) not in (None, version) or _is_refused_with_same_values(resource)
 
 
 def _unrecorded_failed_version(resource: Resource, stored: Secret | None, marks: Marks) -> int:

@@ -128,7 +128,7 @@ class SecretReconciler:
                 if not self._carry_out(resource, action, stored):
                     return POLL_SECONDS
             except InvalidSpec as error:
-                status = reconcile.failed_status(resource, "Invalid", str(error), self._now())
+                status = reconcile.failed_status(resource, reconcile.INVALID, str(error), self._now())
                 self._write_status(resource, stalled.updated(status, is_final=True))
                 return RESYNC_SECONDS
             except ClientError as error:

@@ -146,6 +146,16 @@ def test_emergency_value_lasts_until_git_has_another(git, safe, is_adopted, _lev
     assert git.deploy(b"fresh") == "True" and git.value() == b"fresh"
 
 
+def test_emergency_value_outlasts_the_history(git, safe, store):
+    git.deploy(b"leaked", generate=GENERATE)
+    safe(*EMERGENCY.split(), stdin=b"fresh")
+    git.reconcile()
+    for _ in range(11):
+        store.change("POST", f"/v1/secrets/{NAME}/rotate", {"now": True})
+    assert git.reconcile() == "False" and git.value() == b"fresh"
+    assert git.deploy(b"fresh", generate=GENERATE) == "True"
+
+
 def test_value_that_is_written_while_the_safesecret_is_gone_lasts(git, safe):
     git.deploy(b"leaked")
     git.prune()
