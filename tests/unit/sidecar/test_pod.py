@@ -146,6 +146,8 @@ async def test_a_volume_without_inodes_keeps_the_old_set(rig, wait_until):
     node.put("shop/many", 1, {f"f{n}": b"x" for n in range(40)})
     await wait_until(lambda: last_receipt(node).error == "no_space")
     assert seen(process, rig.mount / "db") == b"v1" and seen(process, rig.mount / "many/f0") is None
+    node.put("shop/many", 2, {"f0": b"x"})
+    await wait_until(lambda: seen(process, rig.mount / "many/f0") == b"x")
 
 
 @pytest.mark.slow

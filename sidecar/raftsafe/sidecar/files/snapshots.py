@@ -7,9 +7,9 @@
 
 A watch belongs to the directory that its path led to at the time, and ends when that is deleted or moved. The kubelet
 therefore updates one directory in place. That is not possible here, because a program that has opened or resolved a
-secret's directory is promised the fields of one version. So each version gets another slot, no slot is ever deleted,
-and each change is announced in all of them as the kubelet does it: by a rename to `..data`. The program then opens its
-file by the path, which leads to the current slot.
+secret's directory is promised the fields of one version. So each version gets another slot, no slot that was shown is
+ever deleted, and each change is announced in all of them as the kubelet does it: by a rename to `..data`. The program
+then opens its file by the path, which leads to the current slot.
 """
 
 import contextlib
@@ -70,6 +70,8 @@ class Snapshots:
         """For each top-level directory, a heap of the empty slots."""
         self._unannounced: dict[str, dict[str, Set[str]]] = {}
         """For each snapshot that has not become current yet, the paths that it changes in each top-level directory."""
+        self._never_shown: set[str] = set()
+        """The new slots of those snapshots. Nobody can be watching them."""
 
     def recover(self, current: str) -> None:
         """Take over the slots of an earlier process, and empty those that `current` does not use. This never raises."""
@@ -118,6 +120,7 @@ class Snapshots:
 
     def announce(self, name: str) -> None:
         """Tell the programs that watch a changed directory that this snapshot has become current. This never raises."""
+        self._never_shown.difference_update(self._used[name].values())
         for top, paths in self._unannounced.pop(name, {}).items():
             for slot in self._slots(top):
                 _announce_in(slot, paths)
@@ -173,7 +176,9 @@ class Snapshots:
         if free and (free[0].reusable_at <= time.monotonic() or len(slots) >= MAX_SLOTS):
             return heapq.heappop(free).path
         number = max((int(os.path.basename(slot)) + 1 for slot in slots), default=0)
-        return f"{self._root}/{SLOTS}/{top}/{number}"
+        slot = f"{self._root}/{SLOTS}/{top}/{number}"
+        self._never_shown.add(slot)
+        return slot
 
     def _fill(self, top: str, slot: str, files: Contents, current: str) -> Iterator[None]:
         """Put these files into an empty slot. A subdirectory that gets none stays, because it may be watched."""
@@ -209,6 +214,9 @@ class Snapshots:
         temporary = self._temporary(top)
         with contextlib.suppress(OSError):
             os.unlink(temporary)  # after a failed write, it may hold a value
+        if slot in self._never_shown:  # a write that did not fit must give its inodes back
+            self._never_shown.remove(slot)
+            return tree.remove(slot)
         for path in _files_below(slot):
             try:
                 os.symlink(_GONE, temporary)
