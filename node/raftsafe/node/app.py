@@ -249,9 +249,9 @@ class App:
         )
 
     async def run(self, stop: asyncio.Event) -> bool:
-        """Serve until `stop` is set, or until the store is recovered from this node.
+        """Serve until `stop` is set, the store is recovered from this node, or this node must rejoin as a new member.
 
-        Returns True in the second case, in which the node must restart. Raises Fatal if the node must not continue.
+        Returns True in the last two cases, in which the node must restart. Raises Fatal if the node must not continue.
         """
         try:
             return await self._run(stop)
@@ -268,7 +268,8 @@ class App:
         await self._start()
         parts: list[asyncio.Future[None]] = [self.raft.failed, *self._tasks]
         recovery_requested = asyncio.ensure_future(self._recovery_requested.wait())
-        everything: list[asyncio.Future[Any]] = [stopped, recovery_requested, *parts]
+        rejoin_due = asyncio.ensure_future(self.raft.rejoin_due.wait())
+        everything: list[asyncio.Future[Any]] = [stopped, recovery_requested, rejoin_due, *parts]
         try:
             await asyncio.wait(everything, return_when=asyncio.FIRST_COMPLETED)
             for part in parts:
@@ -279,12 +280,13 @@ class App:
         finally:
             stopped.cancel()
             recovery_requested.cancel()
+            rejoin_due.cancel()
             for task in self._tasks:
                 task.cancel()
-        if self._recovery_requested.is_set():
+        if self._recovery_requested.is_set() and not self.raft.rejoin_due.is_set():
             await self._recover_store()
         await self._stop()
-        return self._recovery_requested.is_set() and not stop.is_set()
+        return (self._recovery_requested.is_set() or self.raft.rejoin_due.is_set()) and not stop.is_set()
 
     async def _load_unless_stopped(self, stopped: asyncio.Future[Any]) -> bool:
         """Load the volume, which can take long. Returns False at once if `stopped` completes first.

@@ -1,4 +1,4 @@
-"""Small operations on single objects: Secrets, ConfigMaps and Events."""
+"""Small operations on single objects: Secrets, ConfigMaps, PVCs and Events."""
 
 import base64
 import os
@@ -35,6 +35,11 @@ class Objects:
         if kind == "config_map":
             return {key: value.encode() for key, value in data.items()}
         return {key: base64.b64decode(value) for key, value in data.items()}
+
+    def claim_uid(self, name: str) -> str:
+        """Return the UID of a PersistentVolumeClaim, or "" if it does not exist."""
+        claim = self._api.get(kube_paths.CLAIMS.one(self._namespace, name))
+        return str(claim["metadata"]["uid"]) if claim else ""
 
     def create(self, kind: Kind, name: str, data: Mapping[str, bytes], about: str) -> bool:
         """Create the object unless it exists, and return whether it was created. `about` becomes an annotation."""

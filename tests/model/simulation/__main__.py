@@ -1,8 +1,8 @@
 """Runs the Raft simulation for a range of seeds, and prints each failing one. Replay one with --seeds 1 --first N.
 
-Processes, disks, networks and clocks fail, and files are corrupted or deleted. Meanwhile the store scales, replaces
-members, and runs canaries, rotations and purges. Raft's invariants are checked against the disks after each step, and
-the final history must be linearizable.
+Processes, disks, networks and clocks fail, and files are corrupted or deleted, and old copies of volumes return. Meanwhile
+the store scales, replaces members, and runs canaries, rotations and purges. Raft's invariants are checked against the
+disks after each step, and the final history must be linearizable.
 """
 
 import argparse
@@ -19,7 +19,7 @@ PROGRESS = 50
 ENOUGH = 50
 KINDS = (
     "snapshots", "installs", "membership", "wiped", "scaled", "full disks", "written anew", "erasures", "damaged",
-    "repaired", "set aside", "rotation steps", "reclaimed",
+    "repaired", "set aside", "rotation steps", "reclaimed", "old copies", "all moved",
 )  # fmt: skip
 
 

@@ -3,7 +3,7 @@
 from typing import Any
 from unittest import mock
 
-from raftsafe.node.raft import end_mark, reclaim, scrub, wal_format, wal_reader
+from raftsafe.node.raft import end_mark, reclaim, restores, scrub, wal_format, wal_reader
 
 from . import damage
 
@@ -38,7 +38,12 @@ def acknowledge_during_the_pause() -> Any:
     return mock.patch.object(reclaim.Reclaim, "holds_writes", property(lambda self: self.deleting))
 
 
+def let_a_copy_vote() -> Any:
+    return mock.patch.object(restores, "is_majority_lost", lambda names, lost: True)
+
+
 ALL = (
+    let_a_copy_vote,
     delete_files_without_a_commit,
     acknowledge_during_the_pause,
     take_a_truncated_log_for_a_torn_write,

@@ -8,7 +8,7 @@ from raftsafe.node.raft import replication, snapshot_transfer
 from raftsafe.node.raft.state import APPLIED
 from raftsafe.node.store.store import Store
 
-from . import ambush, damage, space
+from . import ambush, copies, damage, space
 from .client import KEYS, Client
 from .history import Operation, check
 from .machine import get, retried
@@ -102,6 +102,7 @@ class Campaign:
             lambda: ambush.process_then_power(self), lambda: ambush.left_alone(self),
             lambda: ambush.overtaken_install(self), lambda: ambush.frozen_after_a_broadcast(self),
             lambda: ambush.laggard_campaigns(self),
+            *[lambda: copies.forget_writes(self)] * 2, lambda: copies.move_all(self),
         ]  # fmt: skip
 
         def strike() -> None:
@@ -375,7 +376,7 @@ class Campaign:
         if (
             leader is None
             or leader.core is None
-            or any(node.vanished or node.damaged for node in self.world.nodes.values())
+            or any(node.vanished or node.damaged or node.is_copy for node in self.world.nodes.values())
             or leader.core.membership.config_index > leader.core.state.commit_index
         ):
             return True
@@ -386,7 +387,7 @@ class Campaign:
         if self.wiped is None or self.wiped.name not in self.base:
             return True
         cores = [node.core for node in self.world.nodes.values() if node.core is not None]
-        return not self.wiped.damaged and any(
+        return not (self.wiped.damaged or self.wiped.is_copy) and any(
             core.membership.config_index <= core.state.commit_index
             and self.wiped.member in core.membership.config.voters
             for core in cores
@@ -423,7 +424,7 @@ class Campaign:
                 for core in cores
             )
             and not any(self.world.nodes[name].epoch == epoch for name, epoch, _, _ in self.open)
-            and not any(node.vanished or node.damaged for node in self.wanted())
+            and not any(node.vanished or node.damaged or node.is_copy for node in self.wanted())
         )
 
     def final_state(self) -> None:

@@ -80,6 +80,7 @@ def begin_again(node: Any) -> None:
     node.generation += 1
     node.made_ms = round(node.world.now * 1000)
     node.best_hard, node.damaged = (0, None), False
+    node.new_origin()
     count(node.world, "set aside")
     node.start()
 

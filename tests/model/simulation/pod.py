@@ -13,17 +13,20 @@ from raftsafe.node.raft.files import SEGMENT_SUFFIX
 from raftsafe.node.raft.interfaces import Accepted, Timing
 from raftsafe.node.raft.membership import name_of
 from raftsafe.node.raft.membership_manager import MembershipManager
+from raftsafe.node.raft.restores import INQUIRY
 from raftsafe.node.raft.snapshot import BrokenSnapshot
 from raftsafe.node.raft.state import Ready
 from raftsafe.node.raft.wal import FULL_DISK_PAUSE_SECONDS, Wal
 
-from . import damage, space
+from . import copies, damage, space
 from .disk import Died, MemoryFiles, MemorySnapshots, PlainKeys
 
 if TYPE_CHECKING:
     from .world import World
 
 TICK = 0.025
+# Longer than `World.redial` takes.
+GATHER = 0.3
 logging.getLogger("raft").setLevel(logging.CRITICAL)  # disks in trouble say so
 # Entries kept below a snapshot: few, so that snapshots are taken and installed often.
 compaction.TRAILING_ENTRIES = TRAIL = 20
@@ -74,6 +77,15 @@ class SimNode:
         # Files were changed, and it is not known yet that all are intact again.
         self.damaged = False
         self.best_hard = (0, None)
+        self.new_origin()
+
+    def new_origin(self) -> None:
+        """What the file `origin` tells the next start, for a new member."""
+        self.is_copy = False
+        self.diverged: frozenset[str] = frozenset()
+        self.term_starts: tuple[tuple[int, int], ...] = ()
+        # An old copy was put back, whether or not that shows.
+        self.has_forgotten = False
 
     def promise(self, term: int, vote: Any = None) -> None:
         """The term, and the vote in it if known, were told to somebody or are on the disk."""
@@ -107,10 +119,11 @@ class SimNode:
             return
         log = wal.begin(found, f"{self.pod_name}.{self.generation:04d}.{self.made_ms}")
         log.align(self.snapshots.latest())
-        timing = Timing(0.05, 0.25, 0.5, 1.0)
+        timing = Timing(0.05, 0.25, 0.5, 1.0, gather=GATHER)
         pieces = ThreadedSnapshotFiles(self.snapshots, self._piece)
         self.core = world.core_factory(wal.member, log, self.machine, pieces, self.clock, timing)
         pieces.written = self.core.piece_written
+        self.core.restores.resume(is_copy=self.is_copy, diverged=self.diverged, term_starts=self.term_starts)
         self.core.compaction.snapshot_bytes = world.snapshot_bytes
         self.core.erasure.pause = world.erase_every
         if (latest := self.snapshots.latest()) is not None:
@@ -118,7 +131,7 @@ class SimNode:
         self.wal, self.busy, self._manager = wal, False, MembershipManager(timing.election_max)
         self._snapshots_until = 0.0
         self._look_waits = False
-        self._known: dict[str, int] = {}
+        self.greetings: dict[str, dict[str, Any]] = {}
         self.member = wal.member
         world.pods[self.member] = self.name
         world.check_restart(self)
@@ -159,6 +172,7 @@ class SimNode:
         elif not any(name.endswith(SEGMENT_SUFFIX) for name in self.files.names()):
             self.generation += 1
             self.best_hard = (0, None)
+            self.new_origin()
         world.network_down(self.name)
 
     def vanish(self, *, everything: bool) -> None:
@@ -196,12 +210,19 @@ class SimNode:
         assert self.core is not None
         return self._manager.changed or self.clock.now() >= self.core.tick_due
 
-    def refuses(self, member: str, *, new: bool, known: int) -> bool:
+    def greeting(self) -> dict[str, Any]:
+        assert self.core is not None
+        return {**self.core.greeting(), "config": self.core.membership.config_index}
+
+    def refuses(self, member: str, greeting: dict[str, Any]) -> bool:
         """As node/raftsafe/node/raft/peers.py does. A replaced member is not told so here: it keeps trying."""
         assert self.core is not None
+        new, known = greeting["new"], greeting["config"]
         replaced = membership_manager.replaced_by(self.core, member, new=new, peer_config_index=known)
         decision = self.core.membership.decide_peer(name_of(member), self.world.configured, known)
-        return replaced is not None or not isinstance(decision, Accepted)
+        return (
+            replaced is not None or not self.core.shares_history(member, greeting) or not isinstance(decision, Accepted)
+        )
 
     def _manage_membership(self) -> None:
         core = self.core
@@ -210,7 +231,7 @@ class SimNode:
         if not self._manager.due(core):
             return
         for member in sorted(core.state.connected):
-            if self.refuses(member, new=member in self._manager.new, known=self._known.get(member, 0)):
+            if self.refuses(member, {**self.greetings[member], "new": member in self._manager.new}):
                 world.counts["put out"] = world.counts.get("put out", 0) + 1
                 world.close_link(self.name, world.pods[member], tell_b=0.001, tell_a=0.0)
         if self._manager.act(core, world.configured) is not None:
@@ -218,8 +239,12 @@ class SimNode:
 
     def receive(self, sender: str, message: dict[str, Any]) -> None:
         assert self.core is not None
-        self.core.receive(sender, message)
-        self.world.witness.heard(self.core, message)
+        if message == INQUIRY:
+            self.core.read(lambda outcome, _: self.world.send(self, sender, {"type": "outcome", "outcome": outcome}))
+        else:
+            self.core.receive(sender, message)
+        if not self.core.restores.is_silent:
+            self.world.witness.heard(self.core, message)
         self.step()
 
     def step(self) -> None:
@@ -244,6 +269,7 @@ class SimNode:
             for token, outcome, value in core.apply():
                 world.answer(token, outcome, value)
             world.after_step(self)
+            copies.serve(self)
             if not core.more_to_do:
                 return
             if world.rng.random() < 0.5:

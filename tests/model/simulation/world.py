@@ -127,18 +127,13 @@ class World:
             self.redial(a, b)
             return
         assert one.core is not None and two.core is not None
-        if any(
-            here.refuses(there.member, new=there.core.membership.new, known=there.core.membership.config_index)
-            for here, there in ((one, two), (two, one))
-            if there.core is not None
-        ):
+        greetings = {one: one.greeting(), two: two.greeting()}
+        # Each of them dials, so each sees the other's greeting even if it is refused.
+        refusals = [here.refuses(there.member, greetings[there]) for here, there in ((one, two), (two, one))]
+        if any(refusals):
             self.counts["refused peers"] = self.counts.get("refused peers", 0) + 1
             self.at(0.5, lambda: self._dial(a, b))
             return
-        one._known[two.member], two._known[one.member] = (
-            two.core.membership.config_index,
-            one.core.membership.config_index,
-        )
         self._link_serial += 1
         self._links[a, b] = self._links[b, a] = self._link_serial
         for here, there in ((one, two), (two, one)):
@@ -148,7 +143,8 @@ class World:
                 if self.pods[old] == there.name:
                     here.core.peer_disconnected(old)
             here._manager.greeted(there.member, new=there.core.membership.new)
-            here.core.peer_connected(there.member)
+            here.greetings[there.member] = greetings[there]
+            here.core.peer_connected(there.member, greetings[there])
         one.step()
         two.step()
 
@@ -214,7 +210,7 @@ class World:
     def _note_promise(sender: SimNode, member: str, message: dict[str, Any]) -> None:
         """Whoever was told of a term or a vote may rely on it, so the sender's disk must remember it."""
         kind = message["type"]
-        if kind == "out_of_space" or (kind == "snapshot_response" and not message["done"]):
+        if kind in ("out_of_space", "read_index", "outcome") or (kind == "snapshot_response" and not message["done"]):
             return  # these count toward no election, commit or read
         if kind == "request_vote":
             sender.promise(message["term"], sender.member)
@@ -235,7 +231,8 @@ class World:
         assert core.state.term >= term, f"{node.name} went back from term {term} to {core.state.term}"
         if core.state.term == term and vote is not None:
             assert core.state.voted_for == vote, f"{node.name} forgot its vote for {vote} in term {term}"
-        self.witness.restarted(core)
+        if not node.has_forgotten:
+            self.witness.restarted(core)
 
     def after_step(self, node: SimNode) -> None:
         """At most one leader a term; what is committed never changes; applied prefixes are equal; a promise that was
@@ -243,6 +240,9 @@ class World:
         core = node.core
         assert core is not None
         self.counts["steps"] += 1
+        restores = core.restores
+        assert not restores.diverged, f"{node.name} finds that {min(restores.diverged)} has writes that are lost"
+        assert not restores.is_copy or node.is_copy or node.has_forgotten, f"{node.name} is taken for a copy"
         if core.state.leading:
             if core.state.term not in self.leaders:
                 self.witness.leads(core)

@@ -89,6 +89,9 @@ def test_the_store_goes_on_from_the_node_that_is_left(cluster: DevCluster, tmp_p
     assert poll(lambda: "safe-1" in cluster.status())
     assert put(cluster, "changed", b"later") == 3 and poll(lambda: files(mount)["changed"] == b"later")
     assert not statuses(cluster)["safe-1"]["quorum"] and statuses(cluster)["safe-1"]["connected"] == []
+    failed = poll(lambda: cluster.safe("status"), accept=lambda result: result.code != 0)
+    assert failed.code == 1 and failed.err.count("belongs to another store") == 1, failed
+    assert "the volume of safe-1 belongs to another store" in failed.err
     cluster.kill("safe-0")
     cluster.kill("safe-2")
     assert poll(lambda: "safe-1" in status(mount)["trouble"]), status(mount)

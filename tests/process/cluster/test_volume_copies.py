@@ -1,9 +1,10 @@
-"""All three volumes are restored from copies of different moments, as a cluster backup takes them under writes."""
+"""Volumes are restored from copies: one of them, or all three from different moments, as a cluster backup has them."""
 
 import contextlib
 import random
 import shutil
 import signal
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,7 +17,7 @@ from raftsafe.model.api import queries, requests, routes
 from .patience import PATIENCE, poll
 
 pytestmark = pytest.mark.slow
-DIVERGED = "restored from copies of different moments"
+DIVERGED = "has acknowledged writes that the store has lost"
 DAMAGED = "the volume is damaged"
 
 
@@ -47,11 +48,37 @@ class Backup:
                 shutil.copy(file, self.folder / name)
             self.write(chance.randrange(8), size=8192)  # enough for snapshots
 
-    def restore(self) -> None:
+    def restore(self, *names: str) -> None:
+        """Stop all nodes, and put the copies of these volumes back, by default of all."""
         self.cluster.kill_all()
-        for name in self.cluster.names:
+        for name in names or self.cluster.names:
             shutil.rmtree(volume := self.cluster.folders.node_data(name))
             shutil.move(self.folder / name, volume)
+
+    def forget_a_write(self) -> list[str]:
+        """Return the node that has the last write, one whose restored copy lacks it, and one that missed it."""
+        holder, restored, absent = self.cluster.names
+        self.snapshot(restored)
+        self.cluster.kill(absent)
+        self.cluster.leader()
+        self.write(1)
+        time.sleep(2)  # until the holder has stored its commit index
+        self.restore(restored)
+        return [holder, restored, absent]
+
+    def failed_status(self, code: int, words: str) -> str:
+        """Wait until `safe status` fails for this reason, and return its error."""
+        status = poll(lambda: self.cluster.safe("status"), accept=lambda result: words in result.err)
+        assert status.code == code and words in status.err, status
+        return status.err
+
+    def members(self) -> list[str]:
+        """The running nodes that have not diverged."""
+        return [name for name in self.cluster.running() if DIVERGED not in self.own_faults(name)]
+
+    def own_faults(self, name: str) -> str:
+        status = self.cluster.ask(routes.STATUS).get(name)
+        return " ".join(fault.message for fault in status.volume_faults if fault.node == name) if status else ""
 
     def secrets_of(self, name: str) -> list[str] | None:
         with contextlib.suppress(ClientError), self.cluster.client(nodes=[name]) as client:
@@ -60,16 +87,16 @@ class Backup:
         return None
 
     def is_settled(self) -> bool:
-        """Whether the running nodes are all ready, or too few for a store."""
+        """Whether the members are all ready, or too few for a store."""
         ready = {name for name, status in self.cluster.ask(routes.STATUS).items() if status.ready}
-        return len(self.cluster.running()) < 2 or ready == set(self.cluster.running())
+        return len(members := self.members()) < 2 or ready == set(members)
 
     def agreed_secrets(self) -> list[str]:
-        """Write a last secret, and return the others once every running node has the same ones."""
+        """Write a last secret, and return the others once every member has the same ones."""
         self.client.send(routes.PUT_SECRET, "demo/last", requests.Put(fields={"value": b"x"}))
 
         def agreed() -> list[str] | None:
-            first, *others = map(self.secrets_of, self.cluster.running())
+            first, *others = map(self.secrets_of, self.members())
             return first if first and "demo/last" in first and all(first == each for each in others) else None
 
         found = poll(agreed)
@@ -111,8 +138,9 @@ def test_the_newest_copy_refuses_to_join_a_store_that_went_on_without_it(backup:
     backup.write(11)
     cluster.restart(newest)
     assert backup.agreed_secrets() == backup.written[:25] + backup.written[35:]
-    assert DIVERGED in backup.log_of(newest) and f"safe replace {newest}" in backup.log_of(newest)
+    backup.failed_status(1, f"{newest} {DIVERGED}")
 
+    cluster.kill(newest)
     shutil.rmtree(cluster.folders.node_data(newest))
     cluster.folders.node_data(newest)
     cluster.restart(newest)
@@ -127,8 +155,54 @@ def test_copies_made_file_by_file_give_the_store_of_one_moment_or_a_refusal(back
     backup.restore()
     cluster.restart(*cluster.names)
     assert poll(backup.is_settled), cluster.status()
-    if len(cluster.running()) >= 2:
+    if len(backup.members()) >= 2:
         found = backup.agreed_secrets()
         assert len(found) >= 20 and found == backup.written[: len(found)]
     for name in set(cluster.names) - set(cluster.running()):
-        assert DIVERGED in backup.log_of(name) or DAMAGED in backup.log_of(name)
+        assert DAMAGED in backup.log_of(name)
+
+
+def test_one_old_copy_waits_for_the_holder_of_a_write(backup: Backup) -> None:
+    cluster = backup.cluster
+    holder, restored, absent = backup.forget_a_write()
+    cluster.restart(restored, absent)
+    backup.failed_status(3, f"the volume of {restored} is a copy")
+    assert cluster.safe("get", backup.written[0], "--timeout", "5").code == 3
+
+    cluster.restart(holder)
+    cluster.wait_ready(cluster.names)
+    assert backup.agreed_secrets() == backup.written and cluster.safe("status").code == 0
+
+
+def test_writes_that_an_unrecognized_copy_has_cost_are_saved_from_their_holder(backup: Backup, tmp_path: Path) -> None:
+    cluster = backup.cluster
+    holder, restored, absent = backup.forget_a_write()
+    (cluster.folders.node_data(restored) / "origin").unlink()  # as in a copy that was made under 0.11.0
+    cluster.restart(restored, absent)
+    cluster.wait_ready([restored, absent])
+    cluster.restart(holder)
+    error = backup.failed_status(1, f"{holder} {DIVERGED}")
+    assert error.index("safe backup save") < error.index(f"safe replace {holder}")
+    assert poll(lambda: "safe backup save" in backup.log_of(holder))
+    assert f"{holder} {DIVERGED}" in cluster.safe("doctor", "--json").out
+
+    cluster.kill_all()
+    cluster.restart(restored, absent)
+    cluster.wait_ready([restored, absent])
+    backup.failed_status(1, f"{holder} {DIVERGED}")  # which keeps safe-control from replacing it
+    cluster.restart(holder)
+    assert poll(lambda: backup.own_faults(holder))
+
+    file = str(tmp_path / "holder.backup")
+    server = cluster.servers()[cluster.names.index(holder)]
+    saved = cluster.safe("backup", "save", file, "--local", env={"SAFE_SERVER": server})
+    assert saved.code == 0, saved
+    listed = cluster.safe("backup", "restore", file, "--replace", "--dry-run")
+    assert listed.code == 0 and backup.written[-1] in listed.out, listed
+    added = cluster.safe("backup", "restore", file, "--secret", backup.written[-1], "--replace")
+    assert added.code == 0, added
+    cluster.kill(holder)
+    shutil.rmtree(cluster.folders.node_data(holder))
+    cluster.restart(holder)
+    cluster.wait_ready(cluster.names)
+    assert backup.agreed_secrets() == backup.written and cluster.safe("status").code == 0

@@ -68,6 +68,21 @@ class Kms(Answer, frozen=True, kw_only=True):
     ]
 
 
+COPY: Final = "copy"
+DIVERGED: Final = "diverged"
+FOREIGN: Final = "foreign"
+
+
+class VolumeFault(Answer, frozen=True, kw_only=True):
+    """Why a member's volume keeps it out of the store. It is a `copy` that waits for the others, has `diverged` and
+    holds writes that the store has lost, or is `foreign` and belongs to another store."""
+
+    node: str
+    cause: Annotated[str, one_of(COPY, DIVERGED, FOREIGN)]
+    message: str
+    hint: str
+
+
 class Replica(Answer, frozen=True, kw_only=True):
     """A node's part in Raft. `leader`, `voters` and `connected` are pod names. `size`: the desired number of pods.
     `commit_index` includes committed entries that have not arrived here yet."""
@@ -93,6 +108,7 @@ class Replica(Answer, frozen=True, kw_only=True):
     level_waits_for: Annotated[tuple[str, ...], doc("Why the store is not at `newest_level`, as a sentence.")] = ()
     emptied: Emptied = ()
     unresolved: Annotated[tuple[str, ...], doc("Disconnected peers whose last DNS lookup failed.")] = ()
+    volume_faults: Annotated[tuple[VolumeFault, ...], doc("Those of this node, and of peers that it refuses.")] = ()
 
 
 class Status(Replica, frozen=True, kw_only=True):

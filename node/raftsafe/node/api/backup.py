@@ -11,7 +11,7 @@ from typing import Final
 from aiohttp import web
 from msgspec.structs import asdict
 
-from raftsafe.model.api.answers_cluster import Backup
+from raftsafe.model.api.answers_cluster import DIVERGED, Backup
 from raftsafe.model.api.queries import ReadQuery
 from raftsafe.model.api.requests import Nothing
 from raftsafe.model.api.routes import BACKUP_TYPE, STALE
@@ -89,10 +89,14 @@ def _capture_backup(api: AdminApi) -> Iterator[bytes]:
 def _recovery_keys(api: AdminApi) -> list[bytes]:
     """Return the public recovery keys, one per field of their secret.
 
-    Raises Rejected if there is none, because the backup could not be decrypted after losing the store.
+    Raises Rejected if there is none, because the backup could not be decrypted after losing the store. A diverged
+    node cannot get a key, and its backup is for the running store, which needs none.
     """
     record = api.services.store.get(head.RECOVERY_KEY)
     if record is None or record.deleted:
+        status = api.services.raft.status()
+        if any((fault.node, fault.cause) == (status.name, DIVERGED) for fault in status.volume_faults):
+            return []
         raise Rejected(
             "this store has no recovery key, so the backup could not be decrypted if the store were lost",
             code="conflict",

@@ -161,6 +161,8 @@ async def ready(api: AdminApi, call: Call[Nothing, Ignored]) -> web.Response:
 def why_not_ready(status: RaftStatus) -> str | None:
     if status.ready:
         return None
+    if fault := next((fault for fault in status.volume_faults if fault.node == status.name), None):
+        return fault.message
     if status.disk.trouble:
         return f"{status.disk.trouble}; {status.disk.remedy}"
     if not status.disk_ok:

@@ -24,6 +24,7 @@ other messages are sent immediately, so that the other members work while this o
     disk.py       reads and writes the log and the snapshots, in threads
     slow_disk.py remembers slow writes, for errors, the log and the status
     upkeep.py     handles free space and damage at run time; rejoin.py handles damage at startup
+    origin.py     recognizes a volume that is a copy; volume_faults.py describes that and its consequences
     proposer.py   serves writes and reads for the rest of the store node
     peers.py      decides which peers to dial, accept and add as members
     transport.py  keeps the peers connected; connection.py has the protocol of one connection
@@ -47,6 +48,4 @@ The modules share these terms:
   ordinary writes may still use without it (room.py).
 - The scrub re-reads the files to find damage (scrub.py). Files that are damaged at startup are set aside: they are
   renamed, and the node joins as a new member. An erasure round removes purged data from the disk (erasure.py).
-
-A node whose volume was replaced with an older copy of itself is treated as one that has fallen behind.
 """

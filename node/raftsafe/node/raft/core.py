@@ -9,6 +9,7 @@ parts, each of which uses only those listed before it:
     election           when to become a candidate, and which candidate gets the vote
     snapshot_transfer  sending and receiving snapshots
     replication        what a leader sends, and what is committed
+    restores           what a member may do if a volume was restored from a copy
     proposals          queuing, admitting and applying commands
     follower           accepting entries from a leader
     read_index         linearizable reads
@@ -52,13 +53,11 @@ from raftsafe.node.raft.proposals import Admission, Proposals, apply_committed
 from raftsafe.node.raft.read_index import ReadIndex
 from raftsafe.node.raft.reclaim import Reclaim
 from raftsafe.node.raft.replication import Progress, Replication
+from raftsafe.node.raft.restores import Report, Restores
 from raftsafe.node.raft.snapshot_transfer import SnapshotReceiver
-from raftsafe.node.raft.state import REFUSED, Completion, RaftState, Ready
+from raftsafe.node.raft.state import REFUSED, Completion, Diverged, RaftState, Ready
 
 __all__ = ["STALL_HEARTBEATS", "Core"]
-
-_SKIPPED_TERMS = (1000, 2000)
-"""The range of the step to the first term after all members were stopped."""
 
 
 class Core:
@@ -78,6 +77,7 @@ class Core:
         self.proposals = Proposals(state)
         self.receiver = SnapshotReceiver(state)
         self.replication = Replication(state, self.membership)
+        self.restores = Restores(state, self.membership, self.replication)
         self.admission = Admission(state, self.membership, self.replication, self.proposals)
         self.follower = Follower(state, self.membership, self.proposals)
         self.reads = ReadIndex(state, self.replication)
@@ -100,7 +100,7 @@ class Core:
             "heartbeat_response": partial(to_leader, self.replication.on_heartbeat_response),
             "append_response": partial(to_leader, self.replication.on_append_response),
             "snapshot_response": partial(to_leader, self._on_snapshot_response),
-            "pre_vote": self.election.on_pre_vote,
+            "pre_vote": self._on_pre_vote,
             "pre_vote_response": self._on_pre_vote_response,
             "request_vote": self._on_request_vote,
             "vote_response": self._on_vote_response,
@@ -116,6 +116,7 @@ class Core:
         """Become a follower in `term`, which must not be below the current term. `leader` is None if unknown."""
         state = self.state
         previous_role = self.state.role
+        self.restores.note_acknowledgements()
         if term > state.term:
             state.enter_term(term, None)
         state.role = FOLLOWER
@@ -136,19 +137,8 @@ class Core:
         state = self.state
         state.role = CANDIDATE
         state.leader = None
-        state.enter_term(state.term + self._term_step(), state.member)
+        state.enter_term(state.term + self.restores.term_step(), state.member)
         self.election.request_votes(transfer=transfer)
-
-    def _term_step(self) -> int:
-        """Return 1, or a large random step if the store has had a leader, but this process has seen none.
-
-        The volumes may then be restored copies, and a later copy may have other entries in the next terms. With equal
-        terms, nothing would tell those entries from the new ones.
-        """
-        has_seen_leader = self.follower.first_leader_commit is not None or self.state.noop_index
-        if has_seen_leader or not self.log.last_term or not self.membership.peers:
-            return 1
-        return int(self.clock.uniform(*_SKIPPED_TERMS))
 
     def become_leader(self) -> None:
         """Become the leader, and append a no-op: nothing can be committed without an entry of the new term."""
@@ -157,6 +147,7 @@ class Core:
         state.role = LEADER
         state.leader = state.member
         self.election.stop_campaign()
+        self.restores.saw_leader()
         self.replication.begin()
         state.noop_index = log.last_index + 1
         log.add(NOOP, state.noop_index, state.term)
@@ -187,7 +178,8 @@ class Core:
         A member that is installing a snapshot applies nothing, so it could not answer requests.
         """
         asked = self.election.take_request_to_lead()
-        if not self.membership.is_voter or not self.state.disk_ok or self.receiver.installing is not None:
+        is_able = self.membership.is_voter and self.state.disk_ok and self.receiver.installing is None
+        if not is_able or not self.restores.may_elect((self.log.last_term, self.log.last_index)):
             self.election.reset_timer()
         elif asked:
             self.become_candidate(transfer=True)
@@ -227,13 +219,33 @@ class Core:
             self.become_follower(state.term)
 
     # -- events: peers -------------------------------------------------------------------------------------------
-    def peer_connected(self, member: str) -> None:
+    def greeting(self) -> Message:
+        """Return the fields of a greeting that describe this member's volume."""
+        return self.restores.greeting(has_quorum=self.has_quorum)
+
+    def shares_history(self, member: str, greeting: Message) -> bool:
+        """Return whether a peer's committed entries agree with this member's. Otherwise, it must not connect."""
+        is_admitted = self.restores.admits(member, Report.parse(greeting), has_quorum=self.has_quorum)
+        self._withdraw_if_silent()
+        return is_admitted
+
+    def _withdraw_if_silent(self) -> None:
+        """Give up any role and any unsent promise, if this member must take no part in Raft."""
+        if self.restores.is_silent:
+            self.become_follower(self.state.term)
+            self.state.outbox.drop()
+
+    def peer_connected(self, member: str, greeting: Message | None = None) -> None:
         self.state.connected.add(member)
+        self.restores.connected(member, Report.parse(greeting or {}))
+        self._withdraw_if_silent()
         if self.state.leading:
             self.replication.reconnected(member)
 
     def peer_disconnected(self, member: str) -> None:
         self.state.connected.discard(member)
+        self.restores.disconnected(member)
+        self._withdraw_if_silent()
         if member == self.state.leader and not self.state.leading:
             self.election.leader_disconnected()
 
@@ -246,7 +258,9 @@ class Core:
         kind = message["type"]
         self._pacing.heard_from(sender)
         handler = self._handlers.get(kind)
-        if handler is not None and (sender in self.membership.peers or not kind.endswith("_response")):
+        if self.restores.is_silent:
+            self.restores.receive_while_silent(sender, message)
+        elif handler is not None and (sender in self.membership.peers or not kind.endswith("_response")):
             handler(sender, message)
 
     def _on_leader_message(self, handler: Callable[[str, Message], None], sender: str, message: Message) -> None:
@@ -261,7 +275,12 @@ class Core:
                 raise state.fatal(f"{sender} claims to be the leader of a term in which this node is the leader")
             self.become_follower(term, sender)
         self.election.record_leader_contact(sender)
-        handler(sender, message)
+        self.restores.saw_leader()
+        try:
+            handler(sender, message)
+        except Diverged:
+            self.restores.diverge()
+            self._withdraw_if_silent()
 
     def _on_follower_response(
         self, handler: Callable[[Progress, Message], None], sender: str, message: Message
@@ -285,6 +304,11 @@ class Core:
     def _on_newer_term(self, sender: str, message: Message) -> None:
         """Handle a peer's rejection of a message whose term was outdated."""
         self._follow_if_newer(message["term"])
+
+    def _on_pre_vote(self, sender: str, message: Message) -> None:
+        """Answer a candidate, unless it could win only with the vote of a restored volume."""
+        if self.restores.may_elect((message["last_term"], message["last_index"])):
+            self.election.on_pre_vote(sender, message)
 
     def _on_pre_vote_response(self, sender: str, message: Message) -> None:
         """Count a granted pre-vote for the next term, and become a candidate on a majority."""

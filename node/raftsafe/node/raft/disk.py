@@ -17,7 +17,7 @@ from typing import Any
 from raftsafe.model.errors import Damage, Fatal
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.base.histogram import Histogram
-from raftsafe.node.raft import wal_reader
+from raftsafe.node.raft import origin, wal_reader
 from raftsafe.node.raft.core import Core
 from raftsafe.node.raft.files import Folder, renew_log_headers, set_aside, wait_until_unlocked
 from raftsafe.node.raft.interfaces import DiskTrouble, FileKeys, SnapshotFiles, SnapshotMeta, StateMachine
@@ -148,9 +148,16 @@ class Disk:
                 hint="mount the volume that belongs to this pod",
             )
 
-    def serve(self, core: Core) -> None:
+    async def serve(self, core: Core) -> None:
         """Attach and configure the core that was built from the result of `open`."""
         self.core = self.upkeep.core = core
+        self._origin = await self._wal_thread.call(
+            origin.read, self._settings, core.member, core.membership.config.store
+        )
+        await self._wal_thread.call(origin.write, self._settings.data_dir, self._origin)
+        core.restores.resume(
+            is_copy=self._origin.is_copy, diverged=self._origin.diverged, term_starts=self._origin.term_starts
+        )
         core.compaction.snapshot_bytes = self._settings.snapshot_bytes
         core.erasure.pause = self._settings.erase_every
         core.admission.essential = self._hooks.essential
@@ -159,6 +166,18 @@ class Disk:
             # Segments are deleted whole, so the log may have many entries that the snapshot covers. Drop them, or the
             # first write could trigger another snapshot.
             core.snapshot_saved(latest)
+
+    async def set_aside(self) -> None:
+        """Set the files of a copy aside, so that the next start joins as a new member. Call this after `close`."""
+
+        def work() -> None:
+            files = Folder(self._settings.data_dir)
+            try:
+                set_aside(files)
+            finally:
+                files.release()
+
+        await asyncio.to_thread(work)
 
     async def close(self, timeout: float) -> None:
         """Wait for the threads' current work, and close the log.
@@ -230,6 +249,7 @@ class Disk:
         self.core.durable(lsn)
         if was_rewriting and not self.core.log.needs_rewrite:
             log.warning("restored the data on disk from memory: last log index %d", self.core.log.last_index)
+            self.record_origin(is_lost=True)
             self._renewed()
 
     def _on_write_failed(self, error: BaseException) -> None:
@@ -249,6 +269,18 @@ class Disk:
         except OSError:
             self.upkeep.scrub_now()  # the scrub finds a damaged header, and has its file rewritten
             raise
+
+    def record_origin(self, *, is_lost: bool = False) -> None:
+        """Store what the core has learned about restored volumes, if that has changed or the file `is_lost`."""
+        restores = self.core.restores
+        known = self._origin._replace(
+            is_copy=restores.is_copy, diverged=tuple(sorted(restores.diverged)), term_starts=self.core.log.term_starts
+        )
+        if is_lost or known != self._origin:
+            self._origin = known._replace(store=self.core.membership.config.store)
+            self._in_thread(
+                self._upkeep_thread, origin.write, self._settings.data_dir, self._origin, then=lambda _: None
+            )
 
     # -- checking the files --------------------------------------------------------------------------------------
     def check_files(self) -> None:

@@ -31,6 +31,8 @@ class Timing:
     """How long a write may take before the disk counts as unhealthy."""
     transfer: float = 1.0
     """How long a leader waits for another member to take over the leadership."""
+    gather: float = 0.0
+    """How long a member that has just started waits for all voters to connect before it supports an election."""
 
     @property
     def idle_heartbeat(self) -> float:

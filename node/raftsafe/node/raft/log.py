@@ -33,6 +33,8 @@ REWRITE_ENTRIES_PER_OP = 16
 """Entries per operation when the log is rewritten. Packing so few does not starve the event loop, and they take at most
 48 MiB.
 """
+MAX_TERM_STARTS = 100
+"""How many terms of compacted entries are remembered. Their list fits into one block of the disk."""
 
 
 def last_added(op: Op) -> int:
@@ -67,6 +69,8 @@ class Log:
     def __init__(self) -> None:
         self.entries: list[LogEntry] = [(b"", 0, 0)]
         """The base, followed by the entries. Invariant: the indexes are consecutive."""
+        self.term_starts: tuple[tuple[int, int], ...] = ()
+        """(term, first index) of the newest terms that began among compacted entries. origin.py stores them."""
         self.term = 0
         """The current term, as it is stored on disk."""
         self.vote: str | None = None
@@ -117,6 +121,13 @@ class Log:
         """Return the term of the entry or base at `index`, or None if the log does not hold that index."""
         position = index - self.entries[0][1]
         return self.entries[position][2] if 0 <= position < len(self.entries) else None
+
+    def contradicts(self, index: int, term: int) -> bool:
+        """Return whether the entry at `index`, which is at most the last index, cannot have this term."""
+        if index >= self.base_index:
+            return term != self.term_at(index)
+        # A compacted entry comes before the start of a term exactly if its own term is lower.
+        return term > self.base_term or any((index < first) != (term < later) for later, first in self.term_starts)
 
     def slice(self, first: int, count: int) -> list[LogEntry]:
         """Return up to `count` entries from index `first`, which must be above the base."""
@@ -183,6 +194,9 @@ class Log:
         if position <= 0:
             return
         self.bytes -= sum(len(entry[0]) for entry in self.entries[1 : position + 1])
+        pairs = itertools.pairwise(self.entries[: position + 1])
+        starts = {(entry[2], entry[1]) for before, entry in pairs if entry[2] != before[2]}
+        self.term_starts = tuple(sorted(starts.union(self.term_starts))[-MAX_TERM_STARTS:])
         _, base, term = self.entries[position]
         self.entries[: position + 1] = [(b"", base, term)]
 

@@ -26,12 +26,15 @@ from raftsafe.node.raft.interfaces import REGULAR, Decision, FileKeys, Message, 
 from raftsafe.node.raft.membership import MAX_SIZE, Config, name_of
 from raftsafe.node.raft.peers import Peers
 from raftsafe.node.raft.proposer import Proposer
+from raftsafe.node.raft.restores import INQUIRY
 from raftsafe.node.raft.status import RaftStatus, status_of
 from raftsafe.node.raft.stepper import Stepper
-from raftsafe.node.raft.transport import PeerTransport
+from raftsafe.node.raft.transport import BACKOFF_MAX_SECONDS, REVERSE_DIAL_DELAY_SECONDS, PeerTransport
 from raftsafe.node.raft.upkeep import Hooks
 from raftsafe.node.settings import Address, Settings, pod_names
 
+GATHER_SECONDS = REVERSE_DIAL_DELAY_SECONDS + BACKOFF_MAX_SECONDS
+"""Within this time after a start, every peer that is running and reachable has connected."""
 log = logging.getLogger("raft")
 
 
@@ -69,6 +72,8 @@ class RaftNode:
         self._stepper = Stepper(settings, clock, self._notify_applied)
         self.failed: asyncio.Future[None] = self._stepper.failed
         """Completes with the exception that stopped this member."""
+        self.rejoin_due = self._stepper.rejoin_due
+        """Set when the node must be stopped and started again, to join as a new member (restores.py)."""
         self.disk = Disk(
             settings,
             machine,
@@ -97,10 +102,12 @@ class RaftNode:
         raft_log, snapshot_files = await self.disk.open(
             lambda damage, member: rejoin.confirm(damage, member, settings, self.machine, self._contexts, self.clock)
         )
-        timing = Timing(settings.heartbeat, settings.election_min, settings.election_max, settings.disk_stall)
+        timing = Timing(
+            settings.heartbeat, settings.election_min, settings.election_max, settings.disk_stall, gather=GATHER_SECONDS
+        )
         self.core = Core(self.disk.wal.member, raft_log, self.machine, snapshot_files, self.clock, timing)
         snapshot_files.written = self.core.piece_written
-        self.disk.serve(self.core)
+        await self.disk.serve(self.core)
         self._transport = PeerTransport(
             settings.name, settings.cluster, settings.peers, self._contexts, self, self.clock
         )
@@ -137,6 +144,11 @@ class RaftNode:
         self._stepper.close()
         await self._transport.stop()
         await self.disk.close(timeout)
+        if self.rejoin_due.is_set():
+            await self.disk.set_aside()
+            log.warning(
+                "the store does not need this copy of a volume, so %s rejoins as a new member", self.settings.name
+            )
 
     # -- steps and the disk --------------------------------------------------------------------------------------
     def kick(self) -> None:
@@ -181,7 +193,7 @@ class RaftNode:
 
     def peer_up(self, member: str, greeting: Message) -> None:
         log.info("peer %s connected", member)
-        self.core.peer_connected(member)
+        self.core.peer_connected(member, greeting)
         self._peers.connected(member, greeting)
         self.kick()
 
@@ -224,7 +236,7 @@ class RaftNode:
             self.core.read((member, message["id"]))
         elif kind == "resize":
             self.core.resize(codec.unpack(message["command"]), (member, message["id"]))
-        elif kind == "outcome":
+        elif kind == "outcome" and message["id"] != INQUIRY["id"]:
             self._proposer.answered(member, message["id"], message["outcome"], message["value"])
         elif kind == "bootstrap":
             self._peers.on_first_start(member, tuple(message["voters"]))
@@ -368,4 +380,5 @@ class RaftNode:
             self._stepper.last_quorum_ms,
             may_be_ready=may_be_ready,
             unresolved=self._transport.unresolved(),
+            volume_faults=self._peers.volume_faults(),
         )

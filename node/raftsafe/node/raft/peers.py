@@ -14,9 +14,10 @@ until it is removed. Once it reaches a peer after that, it is rejected and exits
 import logging
 from collections.abc import Mapping
 
+from raftsafe.model.api.answers_cluster import VolumeFault
 from raftsafe.model.errors import Fatal
 from raftsafe.model.levels import Level
-from raftsafe.node.raft import membership_manager
+from raftsafe.node.raft import membership_manager, volume_faults
 from raftsafe.node.raft.bootstrap import RECOVERY_SEPARATOR, FirstStart
 from raftsafe.node.raft.core import Core
 from raftsafe.node.raft.interfaces import Accepted, Decision, Message, Refused
@@ -26,6 +27,8 @@ from raftsafe.node.raft.membership_manager import MembershipManager
 from raftsafe.node.raft.transport import PeerTransport, encode
 from raftsafe.node.settings import Address, Settings, pod_names
 
+FOREIGN_MEMORY_SECONDS = 10.0
+"""How long a pod counts as foreign after it was refused. While it runs, it dials again within seconds."""
 log = logging.getLogger("raft")
 
 
@@ -63,6 +66,9 @@ class Peers:
         """Decides when to add, promote and remove members."""
         self._first_start = FirstStart(core.clock.now(), unlisted_peers=bool(self._unlisted_pods()))
         """Decides whether this node forms a new cluster while its disk is blank."""
+        self._foreign_until: dict[str, float] = {}
+        """For each pod whose volume belongs to another store, until when that is reported."""
+        self._logged_faults: tuple[VolumeFault, ...] = ()
         self._dialed = Config()
         """The configuration from which the list of peers to dial was last built."""
         self._update_dialed_peers()
@@ -71,6 +77,7 @@ class Peers:
     def connected(self, member: str, greeting: Message) -> None:
         """Record a newly connected peer's greeting, and continue the first start if it is not complete."""
         self._greetings[member] = greeting
+        self._foreign_until.pop(name_of(member), None)
         self._levels.greeted(member, greeting, self._core.clock.now())
         self._manager.greeted(member, new=_is_new(greeting))
         if (
@@ -117,7 +124,11 @@ class Peers:
         self._manage_membership()
 
     def after_step(self) -> None:
-        """Update the peers to dial if the step changed the configuration."""
+        """Update the peers to dial if the step changed the configuration, and renew outdated greetings."""
+        if self._core.restores.must_greet_again:
+            self._core.restores.must_greet_again = False
+            for member in list(self._greetings):
+                self._transport.close(member)
         if self._membership.config is not self._dialed:
             self._update_dialed_peers()
 
@@ -158,8 +169,7 @@ class Peers:
         return {
             "cluster": self._settings.cluster,
             "member": self._core.member,
-            "blank": self._membership.blank,
-            "new": self._membership.new,
+            **self._core.greeting(),
             "config": self._membership.config_index,
             "store": self._membership.config.store,
             "reads": self._machine.newest_level,
@@ -170,14 +180,14 @@ class Peers:
     def decide_peer(self, name: str, greeting: Message) -> Decision:
         """Decide whether the peer with this greeting may connect."""
         if self._is_foreign(greeting):
-            return Refused(
-                f"the volumes of {name} and {self._settings.name} belong to different stores: `safe status` shows "
-                "which store has the majority; the other volume is a leftover"
-            )
+            self._foreign_until[name] = self._core.clock.now() + FOREIGN_MEMORY_SECONDS
+            return Refused(f"the volumes of {name} and {self._settings.name} belong to different stores")
         if (mismatch := self._level_mismatch(name, greeting)) is not None:
             return mismatch
         if notice := self.notice_for(greeting):
             return Refused(f"its volume was replaced by that of {notice['by']}")
+        if not self._core.shares_history(str(greeting.get("member")), greeting):
+            return Refused(f"{name} and {self._settings.name} have committed different writes; see `safe status`")
         # A node with damaged files connects only to ask whether it may discard them. Only its own store may answer.
         stranger = not _is_new(greeting) and greeting.get("member") not in self._membership.config.members
         if stranger and greeting.get("damaged") is True:
@@ -192,6 +202,24 @@ class Peers:
         # that has data but no identity belongs to the store before the recovery.
         predates_recovery = RECOVERY_SEPARATOR in own_store and greeting.get("blank") is not True
         return bool(own_store and peer_store != own_store and (peer_store or predates_recovery))
+
+    def volume_faults(self) -> tuple[VolumeFault, ...]:
+        """Return the volumes that keep this member, or one of the store's other pods, out of the store."""
+        now = self._core.clock.now()
+        # A pod on a partitioned Kubernetes node may still dial after it was replaced or scaled away.
+        missing = self._membership.config.wanted(self.configured) - set(map(name_of, self._greetings))
+        foreign = sorted(name for name, until in self._foreign_until.items() if now < until and name in missing)
+        return volume_faults.describe(self._core, foreign, self._settings.namespace)
+
+    def _log_volume_faults(self) -> None:
+        faults = self.volume_faults()
+        # Without a quorum, this node may be the foreign one, and must not advise replacing the others.
+        if not self._core.has_quorum:
+            faults = tuple(fault for fault in faults if fault.node == self._settings.name)
+        for fault in faults:
+            if fault not in self._logged_faults:
+                log.error("%s; %s", fault.message, fault.hint)
+        self._logged_faults = faults
 
     # -- replaced members ----------------------------------------------------------------------------------------
     def notice_for(self, greeting: Message) -> Message | None:
@@ -316,12 +344,13 @@ class Peers:
         """Run the membership check if it is due: disconnect removed peers, and let a leader propose the next change."""
         if not self._manager.due(self._core):
             return
+        self._log_volume_faults()
         for member, greeting in list(self._greetings.items()):
             # The greeting is as old as the connection, and the peer may have become a member since. Update its "new"
             # field.
             decision = self.decide_peer(name_of(member), {**greeting, "new": member in self._manager.new})
             if not isinstance(decision, Accepted):
-                log.info("peer %s was removed from the cluster", member)
+                log.info("peer %s was removed from the cluster: %s", member, decision.reason)
                 self._transport.close(member)
         change = self._manager.act(self._core, self.configured.keys())
         if change is not None:

@@ -16,6 +16,7 @@ from raftsafe.model.errors import Damage
 from raftsafe.node.base.cluster_clock import ClusterClock
 from raftsafe.node.raft.interfaces import Accepted, Decision, Message, StateMachine
 from raftsafe.node.raft.membership import name_of
+from raftsafe.node.raft.restores import INQUIRY, INQUIRY_INTERVAL_SECONDS
 from raftsafe.node.raft.state import READ
 from raftsafe.node.raft.transport import PeerTransport, encode
 from raftsafe.node.settings import Settings
@@ -24,7 +25,6 @@ CONFIRMATION_TIMEOUT_SECONDS = 10.0
 """How long to wait for a leader. The node then exits, so that its pod shows the cause, and retries at its next
 start.
 """
-REQUEST_INTERVAL_SECONDS: Final = 0.25
 FILES_KEPT_HINT: Final = (
     "all files are kept, because no leader with a majority of the other nodes has confirmed that they are not "
     "needed. Start the other nodes: this one checks again each time it starts, and then rejoins automatically. If a "
@@ -111,8 +111,8 @@ class _LeaderInquiry:
         """Answer a heartbeat with a read request, and resolve `leader` when the read is confirmed."""
         now = self._clock.now()
         if message["type"] == "heartbeat" and now >= self._ask_at:
-            self._ask_at = now + REQUEST_INTERVAL_SECONDS
-            self.transport.send(member, encode({"type": "read_index", "id": 0, "command": b""}))
+            self._ask_at = now + INQUIRY_INTERVAL_SECONDS
+            self.transport.send(member, encode(INQUIRY))
         elif message["type"] == "outcome" and message.get("outcome") == READ and not self.leader.done():
             self.leader.set_result(name_of(member))
 

@@ -26,6 +26,10 @@ DISK_BYTES_PER_ENTRY_BYTE = 2
 """Each byte of an entry is stored twice: in the log, and in the next snapshot."""
 
 
+class Diverged(Exception):
+    """The leader's log contradicts an entry that this member has committed (restores.py)."""
+
+
 @dataclasses.dataclass
 class Ready:
     """The work that the driver must do after a step of the core."""
@@ -205,23 +209,16 @@ class RaftState(Variables):
             self.completions.append((token, outcome, value))
 
     def check_leader_entry(self, index: int, term: int) -> None:
-        """Raise Fatal if an entry of the leader's log contradicts what this member has committed.
+        """Raise Diverged if an entry of the leader's log contradicts what this member has committed.
 
-        Raft rules that out, unless a majority went back to older copies of their volumes.
+        Raft rules that out, unless a member went back to an older copy of its volume.
         """
         log = self.log
         # A crash can keep a snapshot but lose its term. A deposed leader may then still pass as current.
         if index > self.commit_index or self.term < log.base_term:
             return
-        # The term of a compacted entry is unknown, but at most that of the base.
-        if term > log.base_term if index < log.base_index else term != log.term_at(index):
-            raise Fatal(
-                f"the leader tried to overwrite committed entry {index}: the volumes were probably restored from "
-                "copies of different moments, and this one has writes that the leader lacks",
-                hint="if `safe status` shows a ready majority, discard those writes with "
-                f"`safe replace {self.member.partition('.')[0]}`. Otherwise, or to keep them, keep only the volume "
-                "that you want and see `safe recover --dry-run`, or restore a backup",
-            )
+        if log.contradicts(index, term):
+            raise Diverged
 
     def fatal(self, reason: str) -> Fatal:
         """Build the error for a violated invariant, with this member's ID, term and commit index."""

@@ -6,7 +6,7 @@
 import logging
 from collections.abc import Iterable
 
-from raftsafe.model.api.answers_cluster import Disk, Replica
+from raftsafe.model.api.answers_cluster import Disk, Replica, VolumeFault
 from raftsafe.node.raft.core import Core
 from raftsafe.node.raft.membership import name_of
 from raftsafe.node.raft.pinned import CANDIDATE, LEADER
@@ -44,6 +44,7 @@ def status_of(
     *,
     may_be_ready: bool,
     unresolved: tuple[str, ...] = (),
+    volume_faults: tuple[VolumeFault, ...] = (),
 ) -> RaftStatus:
     """Build a node's status from its core and from what its driver knows.
 
@@ -84,6 +85,7 @@ def status_of(
         last_term=core.log.last_term,
         emptied=emptied,
         unresolved=unresolved,
+        volume_faults=volume_faults,
         in_touch_ms=in_touch_ms,
         stale=core.stale,
     )

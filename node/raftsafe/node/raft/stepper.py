@@ -31,6 +31,8 @@ class Stepper:
         self._loop = asyncio.get_running_loop()
         self.failed: asyncio.Future[None] = self._loop.create_future()
         """Completes with the exception that stopped this member."""
+        self.rejoin_due = asyncio.Event()
+        """Set when this member's volume is a copy that the store can do without."""
         self.last_quorum_ms = 0
         """When this node last had a quorum, to about a second; 0 if it has had none since it started."""
         self._step_due = False
@@ -99,6 +101,9 @@ class Stepper:
             self._proposer.expire()
             self._peers.tick()
             self._disk.upkeep.tick()
+            self._disk.record_origin()
+            if self._core.restores.may_set_aside:
+                self.rejoin_due.set()
             self._watch_disk_speed(now)
         if now >= self._disk.check_at:
             self.last_quorum_ms = self._clock.wall_ms() if self._core.has_quorum else self.last_quorum_ms

@@ -15,10 +15,11 @@ from msgspec import UNSET
 
 from raftsafe.cli import options, parsing, printing
 from raftsafe.client.decoding import to_json
-from raftsafe.client.errors import UNAVAILABLE, ClientError, usage
+from raftsafe.client.errors import UNAVAILABLE, ClientError, conflict, usage
 from raftsafe.client.retries import Failure
+from raftsafe.client.volume_faults import volume_faults
 from raftsafe.model.api import routes
-from raftsafe.model.api.answers_cluster import Status
+from raftsafe.model.api.answers_cluster import COPY, Status, VolumeFault
 from raftsafe.terminal import output
 lazy from raftsafe.client import merge
 lazy from raftsafe.client.rollouts.gather_census import PodLookup
@@ -48,7 +49,8 @@ def status(watch: bool, as_json: bool, timeout: float) -> None:
 
     It queries every node once. A member that did not respond is `unreachable` if the others are not connected to it
     either, otherwise `unknown`. The exit code is 0 if at least one node responds, even without a quorum: check the
-    QUORUM column, or `quorum` in --json.
+    QUORUM column, or `quorum` in --json. It is 1 if a volume belongs to another store or has writes that the store has
+    lost, and 3 while a restored copy of a volume waits for the other nodes.
     """
     if watch:
         if printing.only_names() or printing.only_rows():
@@ -63,6 +65,17 @@ def status(watch: bool, as_json: bool, timeout: float) -> None:
     with options.client(timeout) as client:
         nodes, failures, places = _query_nodes(client)
     _print_status(nodes, failures, places, as_json)
+    if faults := volume_faults(_statuses(nodes).values()):
+        raise _fault_error(faults)
+
+
+def _fault_error(faults: Sequence[VolumeFault]) -> ClientError:
+    """Build the error for volumes that keep members out of the store. A copy only needs time."""
+    message = "; ".join(fault.message for fault in faults)
+    hint = ". ".join(dict.fromkeys(fault.hint for fault in faults))
+    if all(fault.cause == COPY for fault in faults):
+        return ClientError(message, code="unavailable", exit_code=UNAVAILABLE, hint=hint)
+    return conflict(message, hint)
 
 
 def _query_nodes(client: Client) -> tuple[dict[str, Answer[Status]], list[Failure], Placements]:
@@ -240,7 +253,8 @@ def render_screen(
         for name, node in sorted(nodes.items())
     ]
     summary = "\n".join(map(output.wrapped, (_headline(nodes), _describe_activity(nodes, previous, now_ms)))).rstrip()
-    notes = map(output.wrapped, (*_describe_problems(nodes, failures), *describe_placements(places or {})))
+    faults = [f"{fault.message}; {fault.hint}" for fault in volume_faults(nodes.values())]
+    notes = map(output.wrapped, (*faults, *_describe_problems(nodes, failures), *describe_placements(places or {})))
     parts = [summary, output.table(WATCH_COLUMNS, add_silent_rows(rows, nodes)) if rows else "", "\n".join(notes)]
     return "\n\n".join(part for part in parts if part)
 

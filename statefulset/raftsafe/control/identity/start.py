@@ -22,6 +22,7 @@ from raftsafe.install.installation import IDENTITY
 from raftsafe.kube.endpoint import ACCOUNT
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.kube.objects import Objects
+from raftsafe.model.claim import claim_file
 from raftsafe.version import DOCS
 
 MAX_WAIT_SECONDS: Final = 60.0
@@ -111,10 +112,19 @@ class IdentityInstaller:
         return files, *folder.inspect(files, self._identity.parent)
 
 
+def record_claim(objects: Objects, pod: str, identity: Path) -> None:
+    """Tell the node its PVC, because Kubernetes restores a snapshot into a new one. Raises UnavailableError."""
+    try:
+        claim_file(identity).write_text(objects.claim_uid(f"data-{pod}"))
+    except (ForbiddenError, OSError) as error:
+        # The store must start with the role of an earlier release, too.
+        log.warning("a restored snapshot of this volume may not be recognized: %s", error)
+
+
 def run(environ: Mapping[str, str], pause: Callable[[float], None] = time.sleep) -> int:
     """Install the identity, retrying while the API server or the KMS is unavailable, and return the exit code.
 
-    The settings are SAFE_NAMESPACE, SAFE_DATA_DIR, SAFE_IDENTITY_DIR, SAFE_CLUSTER, SAFE_ACCOUNT_DIR and
+    The settings are SAFE_NAMESPACE, SAFE_DATA_DIR, SAFE_IDENTITY_DIR, SAFE_NAME, SAFE_CLUSTER, SAFE_ACCOUNT_DIR and
     SAFE_KMS_SOCKET.
     """
     missing = [key for key in ("SAFE_NAMESPACE", "SAFE_DATA_DIR", "SAFE_IDENTITY_DIR") if not environ.get(key)]
@@ -133,6 +143,8 @@ def run(environ: Mapping[str, str], pause: Callable[[float], None] = time.sleep)
             objects = Objects(namespace, Path(environ.get("SAFE_ACCOUNT_DIR", ACCOUNT)), environ)
             cluster = environ.get("SAFE_CLUSTER", "raftsafe")
             refusal = IdentityInstaller(objects, namespace, cluster, identity, data, socket).run()
+            if refusal is None and (pod := environ.get("SAFE_NAME")):
+                record_claim(objects, pod, identity)
         except (UnavailableError, KmsUnavailableError) as error:
             kms_failed = isinstance(error, KmsUnavailableError)
             seconds = KMS_RETRY_SECONDS if kms_failed else RETRY_SECONDS

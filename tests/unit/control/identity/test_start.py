@@ -9,6 +9,7 @@ import pytest
 
 from raftsafe.control.identity import start
 from raftsafe.control.identity.decide import FILES
+from raftsafe.model.claim import claim_file
 from raftsafe.node.crypto import encrypted_identity, rings
 from raftsafe.node.keys.identity_secret import files_of, secret_data
 
@@ -23,6 +24,7 @@ class Pod:
         self.run_dir.mkdir()
         self.data.parent.mkdir()
         self.env = api.env | {"SAFE_DATA_DIR": str(self.data), "SAFE_IDENTITY_DIR": str(self.run_dir / "identity")}
+        self.env["SAFE_NAME"] = name
 
     def popen(self) -> subprocess.Popen[str]:
         command = [sys.executable, "-m", "raftsafe.control", "identity"]
@@ -77,6 +79,14 @@ def test_restarted_pod_reuses_the_identity(api, pods):
     assert pods[0].start()[0] == 0
     assert pods[0].files == first and api.objects == before
     assert [method for method, _ in api.asked].count("POST") == 2
+
+
+def test_the_node_learns_which_claim_it_has(api, pods):
+    claim = {"metadata": {"name": "data-safe-1", "namespace": "raftsafe"}, "spec": {}}
+    api.cluster.put("", "persistentvolumeclaims", claim)
+    assert [pod.start()[0] for pod in pods[:2]] == [0, 0] and api.cluster.denied == []
+    told = [claim_file(pod.run_dir / "identity").read_text() for pod in pods[:2]]
+    assert told == ["", api.objects["persistentvolumeclaims", "data-safe-1"]["metadata"]["uid"]]
 
 
 def test_lost_secret_stops_every_pod_until_it_is_restored(api, pods):

@@ -12,7 +12,9 @@ from .trio import Trio
 
 def names(trio, name="safe-0"):
     return sorted(
-        path.name for path in (trio.folder / name).iterdir() if path.name not in ("lock", "end-mark", "reserve")
+        path.name
+        for path in (trio.folder / name).iterdir()
+        if path.name not in ("lock", "end-mark", "origin", "reserve")
     )
 
 

@@ -2,8 +2,6 @@
 
 import pytest
 
-from raftsafe.model.errors import Fatal
-
 from .rig import Rig, append
 
 
@@ -25,8 +23,8 @@ def test_log_is_truncated_only_on_a_conflict_and_never_at_a_committed_entry(rig:
     assert rig.core.log.last_index == 4
     rig.receive("c.1", **append(2, (3, 1), [(b"\0z", 4, 2)]))
     assert rig.core.log.last_index == 4 and rig.core.log.term_at(4) == 2
-    with pytest.raises(Fatal, match="overwrite committed entry 3"):
-        rig.receive("c.1", **append(3, (2, 1), [(b"\0q", 3, 3)]))
+    rig.receive("c.1", **append(3, (2, 1), [(b"\0q", 3, 3)]))
+    assert rig.core.restores.has_diverged and rig.core.log.term_at(3) == 1
 
 
 def test_commit_index_advances_only_over_entries_that_the_message_matched(rig: Rig) -> None:

@@ -136,24 +136,25 @@ async def test_node_is_ready_only_once_it_is_a_voter(trio: Trio, monkeypatch: py
     assert back.core.member in leader.core.membership.config.voters
 
 
-async def test_an_older_copy_of_a_volume_is_brought_up_to_date(trio: Trio) -> None:
-    """By the very leader that knew it newer: it must not go by what the disk held once."""
+async def test_an_older_copy_without_a_sign_rejoins_because_the_leader_knew_it_newer(trio: Trio) -> None:
     await trio.start_all()
     leader = await trio.leader()
     victim = next(name for name, node in trio.nodes.items() if node is not leader)
-    await leader.propose(b"copied", 5.0)
+    await trio.nodes[victim].propose(b"copied", 5.0)
     await trio.stop(victim)
-    shutil.copytree(trio.folder / victim, trio.folder / "copy")
-    await trio.start(victim)
+    shutil.copytree(trio.folder / victim, trio.folder / "copy", ignore=shutil.ignore_patterns("origin"))
+    member = (await trio.start(victim)).core.member
     for number in range(5):
         await leader.propose(b"not copied %d" % number, 5.0)
-    await trio.nodes[victim].read_barrier(5.0)
+    await trio.eventually(lambda: leader.core.replication.progress[member].match == leader.core.log.last_index)
     await trio.stop(victim)
     shutil.rmtree(trio.folder / victim)
     shutil.move(trio.folder / "copy", trio.folder / victim)
+    await trio.eventually((await trio.start(victim)).rejoin_due.is_set)
+    await trio.stop(victim)
     back = await trio.start(victim)
-    await trio.eventually(lambda: back.machine.seen == leader.machine.seen)
-    assert leader.core.state.leading and len(back.machine.seen) == 6
+    await trio.eventually(lambda: back.status().ready and back.machine.seen == leader.machine.seen)
+    assert back.core.member != member and len(back.machine.seen) == 6
 
 
 @pytest.mark.slow

@@ -13,6 +13,7 @@ from msgspec import UNSET
 from raftsafe.cli.doctor import commands
 from raftsafe.cli.doctor.facts import Facts, Installed, Unknown
 from raftsafe.cli.doctor.finding import DAY_MS, Finding, Level, few, newest_warning, node_statuses, why_no_status
+from raftsafe.client.volume_faults import volume_faults
 from raftsafe.control.injector.annotations import parse_bytes
 from raftsafe.install.installation import RECOVERY_KEY
 from raftsafe.model.api.answers_cluster import Disk, Status
@@ -136,6 +137,8 @@ def _check_disks(facts: Facts, statuses: Sequence[Status]) -> Iterator[Finding]:
     unhealthy = {status.node: disks[status.node] for status in statuses if not status.disk_ok}
     # It is a failure if the healthy disks are no majority.
     level: Level = "FAIL" if 2 * len(unhealthy) >= len(statuses) else "warn"
+    for fault in volume_faults(statuses):
+        yield Finding("storage", "FAIL", fault.message, fault.hint)
     yield from _check_space(facts, statuses, disks)
     yield from _check_damage(facts, disks)
     # Full volumes were reported above.

@@ -14,6 +14,7 @@ from raftsafe.control.controller.replacement.placement import Placement
 from raftsafe.control.controller.replacement.record import Replacement
 from raftsafe.kube import pod_status
 from raftsafe.kube.scheduling import OUT_OF_SERVICE
+from raftsafe.model.api.answers_cluster import DIVERGED
 
 WRITE_VALID_SECONDS: Final = 10.0
 """How long a committed write counts as evidence of a quorum, and so allows a deletion."""
@@ -106,6 +107,15 @@ def _why_busy(facts: Facts, member: Member) -> str:
     return ""
 
 
+def _why_volume_is_needed(facts: Facts, member: Member) -> str:
+    """Explain that the member's volume has the only copy of acknowledged writes, or return ""."""
+    for status in facts.nodes.values():
+        for fault in status.volume_faults:
+            if (fault.node, fault.cause) == (member.name, DIVERGED):
+                return f"{fault.message}. Bring its Kubernetes node back, and {fault.hint}"
+    return ""
+
+
 def automatic(facts: Facts, member: Member, absent: Absence) -> Replacement | str:
     """Return the replacement that safe-control may start after its wait, or the reason why it may not."""
     assert facts.survey is not None
@@ -116,12 +126,13 @@ def automatic(facts: Facts, member: Member, absent: Absence) -> Replacement | st
     if member.machine and not terminating(member.claim) and placement.volume_follows():
         if absent.fenced:
             return _replacement(facts, member, reuse=True, apart=True, manual=False)
-        return (
+        return _why_volume_is_needed(facts, member) or (
             "its volume can move to an available Kubernetes node, but only after this one is fenced: make sure that "
             f"it is powered off, then run `kubectl taint node {absent.machine} "
             f"{OUT_OF_SERVICE}=nodeshutdown:NoExecute`. Or give the member a new volume: `safe replace {member.name}`"
         )
-    return placement.why_no_volume() or _replacement(facts, member, reuse=False, apart=True, manual=False)
+    why = _why_volume_is_needed(facts, member) or placement.why_no_volume()
+    return why or _replacement(facts, member, reuse=False, apart=True, manual=False)
 
 
 def manual(facts: Facts, member: Member) -> Replacement | str:

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from raftsafe.control.controller.replacement import decide, rules
 from raftsafe.control.controller.replacement.act import Replacer
@@ -11,6 +12,7 @@ from raftsafe.control.controller.replacement.record import Record
 from raftsafe.install import installation
 from raftsafe.kube.errors import ForbiddenError
 from raftsafe.kube.scheduling import OUT_OF_SERVICE
+from raftsafe.model.api.answers_cluster import DIVERGED, VolumeFault
 
 from .obstacles import BOTH, OBSTACLES, capacity, hog, is_replaced, static
 from .world import WAIT, World
@@ -39,6 +41,17 @@ def test_failed_member_is_replaced_after_the_wait_and_reported(caplog: pytest.Lo
     world.run(20)
     assert world.deleted == BOTH and is_replaced(world) and world.index == 2
     assert "is a voter on Kubernetes node m3" in world.all("events")["safe-1.replaced"]["message"]
+
+
+def test_the_only_volume_with_acknowledged_writes_is_not_deleted(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = dead()
+    statuses = world.statuses
+    faults = (VolumeFault(node="safe-1", cause=DIVERGED, message="it has lost writes", hint="save them"),)
+    monkeypatch.setattr(
+        world, "statuses", lambda names: {n: replace(s, volume_faults=faults) for n, s in statuses(names).items()}
+    )
+    world.run(WAIT + 60)
+    assert not world.deleted and "it has lost writes" in world.note("safe-1") and "save them" in world.note("safe-1")
 
 
 @pytest.mark.parametrize("result", [None, ""])
