@@ -19,6 +19,7 @@ resources:
   - control/limits.yaml
   - control/webhook-limits.yaml
   - control/rbac.yaml
+  - control/restarts.yaml
   - control/grants.yaml
   - deletion.yaml
   - control/control.yaml

@@ -100,6 +100,10 @@ spec:
           imagePullPolicy: IfNotPresent
           command: [safe-control, identity]
           env:
+            - name: SAFE_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
             - name: SAFE_NAMESPACE
               valueFrom:
                 fieldRef:
@@ -158,6 +162,11 @@ spec:
               value: /run/raftsafe-zones/report
             - name: SAFE_VOLUME_REPORT_FILE
               value: /run/raftsafe-zones/volumes
+            # Both are the defaults. They are explicit so that they also hold for the image of an earlier release.
+            - name: SAFE_REQUIRE_POD_TOKENS
+              value: "true"
+            - name: SAFE_STRICT_REVEAL
+              value: "true"
           ports:
             - name: peers
               containerPort: 8300

@@ -39,6 +39,7 @@ EVERYTHING = [
                 "apiextensions.k8s.io",
                 "admissionregistration.k8s.io",
                 "authorization.k8s.io",
+                "monitoring.coreos.com",
                 "raftsafe.io",
             )
         ],

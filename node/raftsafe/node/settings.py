@@ -88,7 +88,7 @@ class Settings:
     api_token: Path = SERVICE_ACCOUNT_DIR / "token"
     review_grace: float = 3600.0
     """How long new sidecars are admitted while the API server is down."""
-    require_pod_tokens: bool = False
+    require_pod_tokens: bool = True
     admin_socket: Path | None = None
     admin_rate: int = 5000
     """Each caller's rate limit, in cost units per second."""
@@ -112,7 +112,7 @@ class Settings:
     quota: Mapping[Resource, Limit] = dataclasses.field(default_factory=dict)
     log_level: str = "INFO"
     volume_report_file: Path | None = None
-    strict_reveal: bool = False
+    strict_reveal: bool = True
     """Whether reading or comparing a value also needs the verb `create`, which no read-only role has."""
 
     def __post_init__(self) -> None:
@@ -220,10 +220,11 @@ def _seconds(env: Mapping[str, str], key: str, default: float) -> float:
         raise Fatal(f"{key} must be a number of seconds, or a duration such as 1h30m") from None
 
 
-def _flag(env: Mapping[str, str], key: str) -> bool:
+def _is_on(env: Mapping[str, str], key: str) -> bool:
+    """Return whether a protection is on, which it is unless its variable is false."""
     if (text := env.get(key, "").lower()) not in ("", "true", "false"):
         raise Fatal(f"{key} must be true or false")
-    return text == "true"
+    return text != "false"
 
 
 def _path(env: Mapping[str, str], key: str, default: Path | None) -> Path | None:
@@ -307,8 +308,8 @@ def load(env: Mapping[str, str]) -> Settings:
         api_ca=_path(env, "SAFE_API_CA", defaults.api_ca),
         api_token=api_token,
         review_grace=_seconds(env, "SAFE_REVIEW_GRACE", defaults.review_grace),
-        require_pod_tokens=_flag(env, "SAFE_REQUIRE_POD_TOKENS"),
-        strict_reveal=_flag(env, "SAFE_STRICT_REVEAL"),
+        require_pod_tokens=_is_on(env, "SAFE_REQUIRE_POD_TOKENS"),
+        strict_reveal=_is_on(env, "SAFE_STRICT_REVEAL"),
         admin_socket=_path(env, "SAFE_ADMIN_SOCKET", None),
         admin_rate=admin_rate,
         audit_file=_path(env, "SAFE_AUDIT_FILE", None),

@@ -1,6 +1,6 @@
 # RBAC cannot limit a patch to one field, a deletion to pods with a label, or a creation to one name. These policies do,
 # for the service account safe-control of any namespace, so that they still hold if Kustomize moves the store. They are
-# installed even without components/restarts, because a RoleBinding can grant that role too. They must allow what the
+# installed even if restarts are off, because a RoleBinding can grant that role too. They must allow what the
 # previous release does: another store may still run it, and a rollback with kubectl leaves them in place.
 # https://kubernetes.io/docs/reference/access-authn-authz/validating-admission-policy/
 #

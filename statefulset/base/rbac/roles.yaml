@@ -52,7 +52,7 @@ rules:
   - apiGroups: [raftsafe.io]
     resources: [safesecrets]
     verbs: [get, list, watch]
-  # `create` makes nothing. With --strict-reveal, it tells this role from one that reads every resource.
+  # `create` makes nothing. It tells this role from one that reads every resource.
   - apiGroups: [raftsafe.io]
     resources: [safesecrets/value]
     verbs: [get, create]
@@ -134,7 +134,7 @@ rules:
     resources: [certificatesigningrequests]
     verbs: [create]
 ---
-# Restarts workloads when their secrets change. It is bound only if the installation enables it (components/restarts).
+# Restarts workloads when their secrets change. control/restarts.yaml binds it.
 # Bind it to nobody but safe-control, whose use of it control/limits.yaml restricts: anyone else who can patch a
 # Deployment can run any pod in its namespace.
 apiVersion: rbac.authorization.k8s.io/v1

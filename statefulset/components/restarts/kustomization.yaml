@@ -1,8 +1,4 @@
-# Lets safe-control restart workloads that request it (raftsafe.io/notify: restart). In your kustomization:
-#   resources: [.../statefulset/base]
-#   components: [.../statefulset/components/restarts]
-# or: safe install --restart-workloads
+# The base allows restarts (base/control/restarts.yaml). This component is empty, for kustomizations that list it.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
-resources:
-  - binding.yaml
+resources: []

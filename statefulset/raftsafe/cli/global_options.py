@@ -14,7 +14,7 @@ from raftsafe.terminal import hints, output
 
 OPTIONS: Final = {"context": "--context", "namespace": "--store-namespace", "account": "--as-service-account"}
 """Maps each parameter of `safe` to its option."""
-_HONORED: Final = {"dev": (), "images": (), "chaos": (), "install": ("namespace",)}
+_HONORED: Final = {"dev": (), "images": (), "chaos": (), "install": ("context", "namespace")}
 """The parameters that each of these commands honors. Other commands honor all of them."""
 _HANDLED_KEY: Final = "raftsafe.handled_options"
 
@@ -60,8 +60,8 @@ def warn_context_not_applied() -> None:
     """Warn that the tool which applies printed manifests chooses the cluster, whatever context `safe` was given."""
     if context := click.get_current_context().find_root().params["context"]:
         output.note(
-            f"warning: the context {context} has no effect on the manifests; give it to the command that applies "
-            "them (kubectl --context, helm --kube-context)"
+            f"warning: the context {context} has no effect on the command that applies the manifests; give it to that "
+            "command too (kubectl --context, helm --kube-context)"
         )
     mark_handled("context")
 

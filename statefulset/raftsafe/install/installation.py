@@ -51,9 +51,10 @@ REPLACE_AFTER: Final = "15m"
 REPLACE_AFTER_PATTERN: Final = re.compile(f"off|{duration.POSITIVE}")
 """The valid values for that setting."""
 STRICT_REVEAL: Final = "SAFE_STRICT_REVEAL"
-"""The variable of the store nodes that `--strict-reveal` sets."""
-TAG_BEFORE_STRICT_REVEAL: Final = re.compile(r":v?0\.([0-9]|10)\.[0-9]+(@.*)?$")
-"""Matches the image of a release that ignores that variable."""
+REQUIRE_POD_TOKENS: Final = "SAFE_REQUIRE_POD_TOKENS"
+"""The variables of the store nodes that `--strict-reveal` and `--require-pod-tokens` set."""
+RESTART_ROLE: Final = "raftsafe-restart"
+"""The ClusterRole that allows restarts of workloads, and its ClusterRoleBinding; see `installed_name`."""
 
 ADMIN_AUDIENCE: Final = "raftsafe-admin"
 DELIVERY_AUDIENCE: Final = "raftsafe"

@@ -6,7 +6,7 @@ node reaches it through a Unix socket on a shared volume. A parameter named `pod
 
 import copy
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -40,6 +40,8 @@ RESERVED_NAME: Final = f"volumes cannot be named {', '.join(RESERVED_VOLUMES)}"
 RESERVED_MOUNT: Final = (
     f"it cannot mount the node's own volumes, which contain its keys, or anything at {SOCKET_DIRECTORY}"
 )
+_TOOL_ANNOTATIONS: Final = ("kubectl.kubernetes.io/", "meta.helm.sh/")
+"""Prefixes of the annotations that a tool adds to the objects that it applies."""
 PORTS: Final = range(1, 1 << 16)
 _OCTET: Final = "(25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])"
 _PORT: Final = "(6553[0-5]|655[0-2][0-9]|65[0-4][0-9]{2}|6[0-4][0-9]{3}|[1-5][0-9]{4}|[1-9][0-9]{0,3})"
@@ -109,6 +111,48 @@ def add_to_pod(pod: dict[str, Any], plugin: Mapping[str, Any]) -> None:
         "volumeMounts": [mount, *given.get("volumeMounts", ())],
     }
     pod["initContainers"].insert(0, sidecar)
+
+
+def found_in(
+    pod: Mapping[str, Any], account: Mapping[str, Any], egress: Sequence[Mapping[str, Any]]
+) -> dict[str, Any] | None:
+    """Return the plugin that was added to the store's pod and service account, or None. `egress` has the rules that
+    were added to the nodes' NetworkPolicy.
+    """
+    sidecar = next((each for each in pod.get("initContainers", ()) if each["name"] == KMS_CONTAINER), None)
+    if sidecar is None:
+        return None
+    annotations = account.get("metadata", {}).get("annotations", {})
+    plugin = {
+        **{key: value for key, value in sidecar.items() if key in FIELDS},
+        "volumeMounts": [mount for mount in sidecar["volumeMounts"] if mount["name"] != VOLUME],
+        "volumes": _volumes_of(sidecar, pod),
+        **_destinations(egress),
+        "serviceAccountAnnotations": {
+            key: value for key, value in annotations.items() if not key.startswith(_TOOL_ANNOTATIONS)
+        },
+    }
+    return {key: value for key, value in plugin.items() if value}
+
+
+def _volumes_of(sidecar: Mapping[str, Any], pod: Mapping[str, Any]) -> _Objects:
+    mounted = {mount["name"] for mount in sidecar["volumeMounts"]} - {VOLUME}
+    return [volume for volume in pod["volumes"] if volume["name"] in mounted]
+
+
+def _destinations(egress: Sequence[Mapping[str, Any]]) -> dict[str, list[Any]]:
+    """Return the fields from which `add_to_policy` has made these rules."""
+    ports = []
+    endpoints = []
+    for rule in egress:
+        numbers = [each["port"] for each in rule.get("ports", ())]
+        if "to" not in rule:
+            ports += numbers
+        elif block := rule["to"][0].get("ipBlock"):
+            address = block["cidr"].partition("/")[0]
+            host = f"[{address}]" if ":" in address else address
+            endpoints += [f"{host}:{number}" for number in numbers]
+    return {"egressPorts": ports, "credentialEndpoints": endpoints}
 
 
 def add_to_client(pod: dict[str, Any]) -> None:

@@ -1,7 +1,7 @@
 """Load the packaged manifests, and apply the options of `safe install` to them.
 
 The packaged manifests are the YAML files in statefulset/base. A component is an optional set of further objects:
-monitoring, backup or restarts. A parameter named `pod` is a pod's `spec`. The functions `_edit_*` change their argument
+monitoring or backup. A parameter named `pod` is a pod's `spec`. The functions `_edit_*` change their argument
 in place, and the functions `_check_*` raise ManifestError for an invalid option.
 
 Without options, the result equals `kubectl apply -k statefulset/base`, but it needs neither kustomize nor this
@@ -43,6 +43,8 @@ from raftsafe.install.installation import (
     PEER_PORT,
     PRIORITY_CLASS,
     REPLACE_AFTER_PATTERN,
+    REQUIRE_POD_TOKENS,
+    RESTART_ROLE,
     STORE_LABEL,
     STRICT_REVEAL,
     WEBHOOK,
@@ -55,7 +57,6 @@ from raftsafe.model.quota import parse_quota
 BASE: Final = Path(__file__).parent / "base"
 MONITORING: Final = Path(__file__).parent / "components" / "monitoring"
 BACKUP: Final = Path(__file__).parent / "components" / "backup"
-RESTARTS: Final = Path(__file__).parent / "components" / "restarts"
 REPLICAS: Final = (3, 5)
 """Five nodes tolerate two failures. An even number tolerates no more than the odd number below it."""
 NODE_IMAGE: Final = "localhost/raftsafe/node"
@@ -123,7 +124,7 @@ class Options:
     """The number of backups that stay on the job's volume."""
     backup_storage_class: str | None = None
     backup_storage_size: str | None = None
-    restart_workloads: bool = False
+    restart_workloads: bool = True
     """Let safe-control restart workloads that request it."""
     vault_json: bool = False
     """Files from Vault's annotations always contain JSON."""
@@ -132,7 +133,7 @@ class Options:
     """How long a Kubernetes node must be down before its member is replaced, or "off"."""
     quota: str | None = None
     """The default limits of a namespace."""
-    require_pod_tokens: bool = False
+    require_pod_tokens: bool = True
     """Deliver only to tokens that are bound to a pod."""
     assigned_user: bool = False
     """Leave the pods' user and group to the platform."""
@@ -142,7 +143,7 @@ class Options:
     """The KMS plugin; see kms_plugin.FIELDS."""
     backup_time_zone: str | None = None
     """The time zone of the backup schedule. None: that of kube-controller-manager."""
-    strict_reveal: bool = False
+    strict_reveal: bool = True
     """Reading a value also needs the verb `create`."""
 
     def __post_init__(self) -> None:
@@ -268,9 +269,9 @@ def install(documents: list[MutableDocument], options: Options) -> list[MutableD
         documents = [*documents, *monitoring]
     if options.backup is not None:
         documents = [*documents, *load(BACKUP)]
-    if options.restart_workloads:
-        documents = [*documents, *load(RESTARTS)]
     for document in documents:
+        if document["kind"] == "ClusterRoleBinding":
+            _edit_binding(document, options)
         _move(document, options.namespace)
         if document["kind"] == "CronJob":
             _edit_backup(document["spec"], options)
@@ -286,6 +287,12 @@ def install(documents: list[MutableDocument], options: Options) -> list[MutableD
         elif options.kms and (document["kind"], document["metadata"]["name"]) == ("ServiceAccount", "safe-node"):
             kms_plugin.add_to_service_account(document["metadata"], options.kms)
     return documents
+
+
+def _edit_binding(binding: MutableDocument, options: Options) -> None:
+    """Withdraw the permission to restart workloads. The binding stays, because `kubectl apply` deletes no object."""
+    if binding["metadata"]["name"] == RESTART_ROLE and not options.restart_workloads:
+        binding["subjects"] = []
 
 
 def _edit_network_policy(name: str, spec: MutableDocument, options: Options) -> None:
@@ -440,10 +447,8 @@ def _edit_nodes(spec: MutableDocument, options: Options) -> None:
     _variable(pod, "SAFE_PEERS")["value"] = peers(options.replicas)
     if options.quota:
         pod["containers"][0]["env"].append({"name": "SAFE_QUOTA", "value": options.quota})
-    if options.require_pod_tokens:
-        pod["containers"][0]["env"].append({"name": "SAFE_REQUIRE_POD_TOKENS", "value": "true"})
-    if options.strict_reveal:
-        pod["containers"][0]["env"].append({"name": STRICT_REVEAL, "value": "true"})
+    _variable(pod, REQUIRE_POD_TOKENS)["value"] = str(options.require_pod_tokens).lower()
+    _variable(pod, STRICT_REVEAL)["value"] = str(options.strict_reveal).lower()
     if options.image is not None:
         for container in _containers_of_image(pod, NODE_IMAGE):
             container["image"] = options.image

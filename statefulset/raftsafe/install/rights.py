@@ -20,8 +20,8 @@ def table(documents: list[MutableDocument]) -> list[tuple[str, str, str, str, st
         reference = binding["roleRef"]
         # A role is identified by its kind, namespace and name. A ClusterRole has no namespace.
         key = (reference["kind"], where if reference["kind"] == "Role" else "", reference["name"])
-        unbound.pop(key, None)
         for subject in binding["subjects"]:
+            unbound.pop(key, None)
             rows += _rows(_who(subject), where, roles.get(key), reference["name"])
     for (kind, namespace, name), role in unbound.items():
         rows += _rows(f"- ({name})", namespace if kind == "Role" else "-", role, name)

@@ -61,12 +61,12 @@ CHOICES: list[tuple[dict[str, Any], dict[str, Any]]] = [
     ),
     ({"ephemeral": True}, {"ephemeral": True, "storageClass": "fast"}),
     (
-        {"replicas": 5, "quota": "bytes=1Mi", "require_pod_tokens": True, "assigned_user": True, "storage_class": "x"},
-        {"replicas": 5, "quota": "bytes=1Mi", "requirePodTokens": True, "assignedUser": True, "storageClass": "x"},
+        {"replicas": 5, "quota": "bytes=1Mi", "require_pod_tokens": False, "assigned_user": True, "storage_class": "x"},
+        {"replicas": 5, "quota": "bytes=1Mi", "requirePodTokens": False, "assignedUser": True, "storageClass": "x"},
     ),
-    ({"strict_reveal": True}, {"strictReveal": True}),
-    ({"strict_reveal": True, "require_pod_tokens": True}, {"strictReveal": True, "requirePodTokens": True}),
-    ({"require_pod_tokens": True, "replicas": 5}, {"requirePodTokens": True, "replicas": 5}),
+    ({"strict_reveal": False}, {"strictReveal": False}),
+    ({"strict_reveal": False, "require_pod_tokens": False}, {"strictReveal": False, "requirePodTokens": False}),
+    ({"require_pod_tokens": False, "replicas": 5}, {"requirePodTokens": False, "replicas": 5}),
     ({"webhook_port": 9443}, {"webhookPort": 9443}),
     ({"storage_size": "10G", "quota": "bytes=1k,secrets=2,"}, {"storageSize": "10G", "quota": "bytes=1k,secrets=2,"}),
     (
@@ -77,14 +77,14 @@ CHOICES: list[tuple[dict[str, Any], dict[str, Any]]] = [
         {"namespace": "n2", "replicas": 5, "vault_json": True, "webhook_port": 8443},
         {"replicas": 5, "vaultJson": True, "webhookPort": 8443},
     ),
-    ({}, {"vaultJson": None, "webhookPort": None, "replaceAfter": None}),  # --reuse-values of an older release
+    ({}, {"strictReveal": True, "requirePodTokens": True, "restartWorkloads": True, "kms": False, "quota": ""}),
     ({}, {"global": "anything"}),
     ({}, dict.fromkeys(("backup", "image", "images", "monitoring", "node", "control"))),
     ({"replace_after": "1h30m0s"}, {"replaceAfter": "1h30m0s"}),
     ({"replace_after": "off"}, {"replaceAfter": "off"}),
     ({"replace_after": "off"}, {"replaceAfter": False}),  # a bare off in a values file
-    ({"restart_workloads": True}, {"restartWorkloads": True}),
-    ({"namespace": "n2", "restart_workloads": True}, {"restartWorkloads": True}),
+    ({"restart_workloads": False}, {"restartWorkloads": False}),
+    ({"namespace": "n2", "restart_workloads": False}, {"restartWorkloads": False}),
     (
         {"namespace": "n2", "image": "i:1", "backup": "@daily", "backup_keep": 3, "backup_storage_class": ""},
         {"images": {"node": "i:1"}, "backup": {"schedule": "@daily", "keep": 3, "storageClass": ""}},
@@ -179,7 +179,7 @@ def test_it_gives_what_install_prints(template: Template, options: dict[str, Any
         {"replicas": 5, "image": "r.example/n:2"},
         {"ephemeral": True},
         {"backup": "@daily", "backup_time_zone": "Europe/Oslo", "kms": KMS},
-        {"restart_workloads": True},
+        {"restart_workloads": False},
         {"vault_json": True, "webhook_port": 9443, "assigned_user": True, "monitor": "a/b", "monitor_labels": ("a=b",)},
     ],
 )
@@ -302,26 +302,12 @@ def test_a_tag_or_an_image_overrides_a_released_digest(template: Template, tmp_p
     assert images(template("raftsafe", {"image": {"registry": "m.example/a"}}, chart=chart)) == mirrored
 
 
-def test_values_reused_from_0_2_0_get_the_new_images(template: Template, tmp_path: Path) -> None:
+def test_it_refuses_the_defaults_of_another_chart(template: Template, usual: Path, tmp_path: Path) -> None:
     """`helm upgrade --reuse-values` puts the installed chart's values.yaml in the place of the new one's."""
-    published = f"ghcr.io/o/raftsafe/node:{VERSION}@sha256:{64 * 'b'}"
-    write(chart := tmp_path / "chart", Options(image=published))
-    before = [
-        f"ghcr.io/o/raftsafe/node:0.2.0@sha256:{64 * 'a'}",
-        "localhost/raftsafe/control:0.2.0",
-        "m.example/s:0.2.0",
-    ]
-    old = {"images": dict(zip(NAMES, before, strict=True))}
-    assert images(template("raftsafe", old, chart=chart)) == before, "set on purpose"
-    backup = {"schedule": "@daily", "keep": 14, "storageClass": None, "storageSize": "8Gi"}
-    old |= {"replicas": 3, "storageSize": "4Gi", "ephemeral": False, "backup": backup, "serviceMonitor": "a/b"}
-    (chart / "values.yaml").write_text(json.dumps(old))
-    assert images(template(chart=chart)) == [
-        published,
-        f"localhost/raftsafe/control:{VERSION}",
-        f"m.example/s:{VERSION}",
-    ]
-    assert images(template("raftsafe", {"images": {"node": "n:fix"}}, chart=chart))[0] == "n:fix"
+    write(chart := tmp_path / "chart", Options(backup="@daily"))
+    shutil.copy(usual / "values.yaml", chart)
+    done = template(chart=chart)
+    assert done.returncode != 0 and "--reset-then-reuse-values" in done.stderr
 
 
 def test_values_for_all_pods_reach_each_and_keep_what_is_built_in(template: Template) -> None:

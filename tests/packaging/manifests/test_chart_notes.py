@@ -82,10 +82,3 @@ def test_spread_constraint_in_the_manual_is_the_built_in_one_made_required(warni
     (built_in,) = nodes["spec"]["template"]["spec"]["topologySpreadConstraints"]
     assert values["node"]["topologySpreadConstraints"] == [{**built_in, "whenUnsatisfiable": "DoNotSchedule"}]
     assert warnings(values) == []
-
-
-@pytest.mark.parametrize("image", [{"image": {"tag": "0.10.0"}}, {"images": {"node": "mirror.example/node:0.10.0"}}])
-def test_strict_reveal_with_a_node_that_ignores_it_causes_a_warning(warnings: Warnings, image: dict[str, Any]) -> None:
-    assert any("strictReveal has no effect" in each for each in warnings({"strictReveal": True, **image}))
-    assert not any("strictReveal" in each for each in warnings(image))
-    assert warnings({"strictReveal": True}) == []

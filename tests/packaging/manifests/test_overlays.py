@@ -136,16 +136,16 @@ def test_a_kustomization_of_ones_own_can_move_it(kubectl, tmp_path, build):
     }
 
 
-def test_the_component_for_restarts_is_what_the_option_adds(kubectl, tmp_path):
+def test_the_base_allows_restarts_and_its_former_component_adds_nothing(kubectl, tmp_path):
     (tmp_path / "base").symlink_to(manifests.BASE)
-    (tmp_path / "restarts").symlink_to(manifests.RESTARTS)
+    (tmp_path / "restarts").symlink_to(manifests.BACKUP.with_name("restarts"))
     text = "sortOptions: {order: fifo}\nresources: [base]\ncomponents: [restarts]\n"
     (tmp_path / "kustomization.yaml").write_text(text)
     command = [kubectl, "kustomize", "--load-restrictor=LoadRestrictionsNone", str(tmp_path)]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0 and done.stderr == "", done.stderr
     built = list(yaml.safe_load_all(done.stdout))
-    assert built == manifests.install(manifests.load(), manifests.Options(restart_workloads=True))
+    assert built == manifests.load()
     given = {row for row in rights.table(built) if "deployments.apps" in row[3]}
     assert {(who, where) for who, where, verbs, *_ in given if verbs != "get,list,watch"} == {
         ("raftsafe/safe-control", "everywhere")

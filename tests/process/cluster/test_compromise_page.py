@@ -31,7 +31,8 @@ def sent(cluster):
 
 
 def test_the_runbook_from_exposure_to_the_last_rotated_value(tmp_path):
-    with DevCluster(Options(workloads=0, port=0, private=True, restart=False)) as cluster:
+    settings = {"SAFE_REQUIRE_POD_TOKENS": "false"}  # the last step is about a token without a pod
+    with DevCluster(Options(workloads=0, port=0, private=True, restart=False, settings=settings)) as cluster:
         path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
         env = programs.clean(os.environ) | cluster.client_env() | {"PATH": path}
 
@@ -90,14 +91,13 @@ def test_the_runbook_from_exposure_to_the_last_rotated_value(tmp_path):
         assert "none is missing" in type_("safe audit verify after.log")
 
 
-def test_a_store_can_require_tokens_that_are_bound_to_a_pod():
-    settings = {"SAFE_REQUIRE_POD_TOKENS": "true"}
-    with DevCluster(Options(nodes=1, workloads=0, port=0, private=True, settings=settings)) as cluster:
+def test_a_store_requires_tokens_that_are_bound_to_a_pod():
+    with DevCluster(Options(nodes=1, workloads=0, port=0, private=True)) as cluster:
         assert cluster.safe("put", "demo/db", "--for", "demo/web", stdin=b"x").code == 0
         results = {}
         for name, pod in (("laptop", ""), ("web-1", "web-1")):
             token = cluster.issuer.token("demo", "web", audience="raftsafe", pod=pod)
             results[name] = cluster.init_sidecar(name, token, cluster.folders.mount(name))
         assert results["web-1"].code == 0 and results["laptop"].code != 0
-        assert "token_unbound" in results["laptop"].err and "SAFE_REQUIRE_POD_TOKENS" in results["laptop"].err
+        assert "token_unbound" in results["laptop"].err
         assert poll(lambda: sent(cluster) == {("web-1", "demo/db", 1)})

@@ -77,7 +77,7 @@ def trouble(cluster: Machines, api: ApiServer) -> Callable[[], str]:
         done = subprocess.run(command, env=env, capture_output=True, timeout=120, check=False)
         assert done.stdout, done.stderr
         first = json.loads(done.stdout)["checks"][0]
-        well = first["level"] not in ("FAIL", "warn") or first["check"] in ("backups", "reveal")
+        well = first["level"] not in ("FAIL", "warn") or first["check"] == "backups"
         return "" if well else "{check}: {what} -> {remedy}".format(**first)
 
     return ask
@@ -85,9 +85,12 @@ def trouble(cluster: Machines, api: ApiServer) -> Callable[[], str]:
 
 def applied(api: ApiServer, remedy: str) -> None:
     """`safe install ... | kubectl apply -f -`, as the remedy has it."""
-    command = re.search(r"`safe (install[^|]*)\| kubectl --context test apply -f -`", remedy)
+    command = re.search(r"`safe --context test (install[^|]*)\| kubectl --context test apply -f -`", remedy)
     assert command is not None, remedy
-    done = subprocess.run([*programs.command("safe"), *shlex.split(command[1])], capture_output=True, check=True)
+    env = os.environ | {"KUBECONFIG": os.devnull}
+    done = subprocess.run(
+        [*programs.command("safe"), *shlex.split(command[1])], env=env, capture_output=True, check=True
+    )
     for document in yaml.safe_load_all(done.stdout):
         group, namespace, plural, name, _ = parse_path(path_of(document))
         if api.cluster.read(group, plural, namespace, name) is None:

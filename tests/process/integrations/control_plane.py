@@ -135,6 +135,7 @@ class Store(DevCluster):
             "SAFE_API_CA": str(plane.ca_file),
             "SAFE_API_TOKEN_FILE": str(token),
             "SAFE_SERVER_NAMES": f"safe-admin,localhost,{HOST}",
+            "SAFE_REQUIRE_POD_TOKENS": "false",  # the tests' sidecars have no pod
         }
         super().__init__(Options(nodes=nodes, workloads=0, port=0, private=True, restart=False, settings=settings))
 

@@ -61,10 +61,10 @@ def test_helm_upgrades_from_the_last_release_and_rolls_back(cluster, charts, old
     cluster.helm(major, "install", "safe", old_chart, "--set", "replicas=5")
     cluster.keep()
     for chart, seconds in (("new", TIMEOUT), ("later", LATER_TIMEOUT)):
-        assert "5 nodes" in cluster.helm(major, "upgrade", "safe", charts / chart, "--reuse-values")
+        assert "5 nodes" in cluster.helm(major, "upgrade", "safe", charts / chart, "--reset-then-reuse-values")
         assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({VERSION}, seconds, 4)
         assert cluster.api.get(VALIDATING_HOOKS)["webhooks"][0]["clientConfig"]["caBundle"]
-    pinned = ("--reuse-values", "--set", "images.node=r.example/node:fix", "--dry-run=server")
+    pinned = ("--reset-then-reuse-values", "--set", "images.node=r.example/node:fix", "--dry-run=server")
     assert "WARNING: images.node pins" in cluster.helm(major, "upgrade", "safe", charts / "new", *pinned)
     cluster.helm(major, "rollback", "safe", "1")
     assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({images.OLD_TAG}, TIMEOUT, 4)
@@ -109,7 +109,7 @@ def test_a_store_in_another_namespace_upgrades_the_default_that_0_2_0_created(cl
 def test_server_side_apply_shows_no_drift_and_meets_no_conflict(cluster, charts):
     def apply(chart):
         """After a check by safe-control, applying it again must change nothing."""
-        text = cluster.helm(4, "template", charts / chart, "--set", "backup.schedule=@daily,restartWorkloads=true")
+        text = cluster.helm(4, "template", charts / chart, "--set", "backup.schedule=@daily")
         for _ in range(2):  # the API server rewrites a new PVC once, without a change
             cluster.kubectl("apply", *ARGO, "-f", "-", stdin=text)
         cluster.keep()

@@ -50,7 +50,7 @@ def old_safe(plane):
         pytest.skip(str(missing))
     safe = builds.command(source, "safe")
     host.run(*safe, "install", "--restart-workloads", "--chart", plane.folder / "old")
-    write(plane.folder / "new", manifests.Options(restart_workloads=True))
+    write(plane.folder / "new", manifests.Options())
     return safe
 
 
@@ -72,7 +72,7 @@ class Installation:
         """The name of a file with the release's manifests."""
         path = self.plane.folder / f"{self.namespace}-{release}.yaml"
         if release == "new":
-            options = manifests.Options(namespace=self.namespace, restart_workloads=True)
+            options = manifests.Options(namespace=self.namespace)
             path.write_text(manifests.render(manifests.install(manifests.load(), options)))
         elif not path.exists():
             path.write_text(host.run(*self.old_safe, "install", "--restart-workloads", "--namespace", self.namespace))

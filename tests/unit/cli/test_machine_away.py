@@ -119,7 +119,7 @@ def test_doctor_quotes_safe_control_and_blames_no_pod(safe: Any, api: ApiServer)
     assert "1 of the pods with a sidecar" in first["what"] and first["what"].endswith(
         "safe-control reports: m4 is cordoned"
     )
-    assert {each["check"] for each in others if each["level"] in ("FAIL", "warn")} == {"members", "backups", "reveal"}
+    assert {each["check"] for each in others if each["level"] in ("FAIL", "warn")} == {"members", "backups"}
 
 
 @pytest.mark.slow

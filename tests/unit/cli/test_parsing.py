@@ -81,7 +81,7 @@ def test_an_option_that_is_taken_once_and_given_twice_gets_a_note(
 
 def test_repeated_option_uses_the_last_value(capfd: pytest.CaptureFixture[str]) -> None:
     assert run(["install", "--replicas", "3", "--replicas", "5"]) == 0
-    assert "raftsafe with 5 nodes" in capfd.readouterr().out
+    assert "replicas: 5" in capfd.readouterr().out
 
 
 def test_repeated_timeout_uses_the_last_value() -> None:

@@ -34,6 +34,9 @@ HELM_VALUES = """\
 These are the values of the store's own [chart](../operating.md#with-helm). The options of `safe install --chart` change
 their defaults. The chart rejects unknown keys, but accepts `global` and `enabled` for a parent chart.
 
+`null` means that you have not chosen a value. If the installed store has that option, an upgrade fails instead of
+dropping it. To drop an option, set its value to the default, such as `""`, `false` or `3`.
+
 | Value and default | Meaning |
 |---|---|
 {rows}

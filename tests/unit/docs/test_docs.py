@@ -138,8 +138,6 @@ def test_the_index_links_to_every_page() -> None:
 )
 def test_the_readme_shows_only_steps_of_a_guide_that_tests_run(section: str, guide: str) -> None:
     def code(text: str) -> list[str]:
-        # The guide sets one of these options, and the README's example needs the other.
-        text = text.replace('"${my_options[@]}"', "--restart-workloads --strict-reveal")
         return [re.sub(" +# .*", "", line) for block in FENCE.findall(text) for line in block.splitlines()[1:-1]]
 
     shown = code((ROOT / "README.md").read_text("utf-8").split(f"\n## {section}\n")[1].partition("\n## ")[0])

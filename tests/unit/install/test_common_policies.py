@@ -8,7 +8,7 @@ import yaml
 from raftsafe.install import manifests
 
 DOCS = Path(__file__).parents[3] / "docs"
-EVERYTHING = manifests.Options(backup="17 3 * * *", restart_workloads=True, kms={"image": "kms:1"})
+EVERYTHING = manifests.Options(backup="17 3 * * *", kms={"image": "kms:1"})
 INSTALLED = manifests.install(manifests.load(), EVERYTHING)
 SAMPLES = [each for path in sorted(DOCS.rglob("*.yaml")) for each in yaml.safe_load_all(path.read_text("utf-8"))]
 

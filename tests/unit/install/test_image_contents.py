@@ -127,7 +127,7 @@ def test_command_that_is_left_out_says_where_to_run_it(sites, command, arguments
 
 def test_manifests_and_chart_need_no_file_that_is_left_out(sites, tmp_path):
     install = ("-m", "raftsafe.cli", "install")
-    printed = python(sites["node"], *install, "--backup", "@daily", "--restart-workloads")
+    printed = python(sites["node"], *install, "--backup", "@daily")
     assert printed.returncode == 0 and "kind: CronJob" in printed.stdout, printed.stderr
     written = python(sites["node"], *install, "--chart", str(tmp_path / "chart"))
     assert written.returncode == 0 and (tmp_path / "chart" / "Chart.yaml").exists(), written.stderr

@@ -69,16 +69,8 @@ class TestReleasedWheel:
     def test_an_empty_image_option_is_refused(self):
         assert run(["install", "--image", ""]) == 2
 
-    def test_doctor_repeats_only_the_images_that_are_not_the_released_ones(self):
-        def options(documents):
-            by_kind = {document["kind"]: document for document in documents}
-            return [
-                text.split()[0] for text in commands._install_options(by_kind["StatefulSet"], by_kind["Deployment"])
-            ]
-
+    def test_doctor_expects_the_released_images(self):
         assert images_in(manifests.render(list(commands.default_manifests()))) == set(INSTALLED.values())
-        assert options(commands.default_manifests()) == []
-        assert options(manifests.load()) == ["--image", "--control-image", "--sidecar-image"]
 
 
 @pytest.mark.extended

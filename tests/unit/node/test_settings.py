@@ -170,13 +170,15 @@ def test_the_table_in_the_document_has_every_setting_and_its_default() -> None:
             value = defaults[key]
             text = f"{value:g}" if isinstance(value, float) else value
             assert default.strip("`") == (
-                ",".join(text) if isinstance(text, tuple) else str(text).replace("False", "false")
+                ",".join(text) if isinstance(text, tuple) else str(text).replace("True", "true")
             ), name
             compared.add(key)
     assert compared >= {"admin_rate", "review_grace", "disk_stall", "cluster", "log_level", "server_names"}
 
 
 def test_a_misspelt_flag_does_not_turn_a_protection_off() -> None:
-    assert not load(GOOD).require_pod_tokens and load(GOOD | {"SAFE_REQUIRE_POD_TOKENS": "True"}).require_pod_tokens
+    assert load(GOOD).require_pod_tokens and load(GOOD).strict_reveal
+    lax = load(GOOD | {"SAFE_REQUIRE_POD_TOKENS": "False", "SAFE_STRICT_REVEAL": "false"})
+    assert not lax.require_pod_tokens and not lax.strict_reveal
     with pytest.raises(Fatal, match="SAFE_REQUIRE_POD_TOKENS must be true or false"):
         load(GOOD | {"SAFE_REQUIRE_POD_TOKENS": "yes"})

@@ -3,7 +3,7 @@
 Logs outlive releases, so fields are optional, and none may change its name or meaning.
 docs/reference/audit.md lists the common ones.
 
-With `safe install --require-pod-tokens`, every delivery names a pod. But whoever may create a service account's tokens
+By default, every delivery names a pod. But whoever may create a service account's tokens
 can request one that names another's pod. Only the client's address then shows that the pod was not the reader.
 
 The store logs these events about its keys and itself:

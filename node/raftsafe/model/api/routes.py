@@ -51,7 +51,7 @@ DELETE: Final = Need("delete")
 GET_VALUE: Final = Need("get", subresource="value")
 """Allows reading a value."""
 CREATE_VALUE: Final = Need("create", subresource="value")
-"""With SAFE_STRICT_REVEAL, it is needed wherever GET_VALUE is, so no route lists it (node/api/auth.py). A read-only
+"""With strict reveal, it is needed wherever GET_VALUE is, so no route lists it (node/api/auth.py). A read-only
 role with a wildcard has GET_VALUE, but not this.
 """
 UPDATE_GRANT: Final = Need("update", subresource="grant")

@@ -186,7 +186,7 @@ def _forbidden_error(right: Right, rights: Sequence[Right]) -> Rejected:
     """Return the error for a denied `right`. Its hint names one role for all the `rights` that the request needs."""
     hint = _role_hint(right, rights)
     if any((each.verb, each.subresource) == (CREATE_VALUE.verb, CREATE_VALUE.subresource) for each in rights):
-        hint += "; this store has --strict-reveal, so a role of your own needs get and create on safesecrets/value"
+        hint += "; a role of your own needs get and create on safesecrets/value"
     return Rejected(f"{context.current().subject} may not {right}", code="forbidden", hint=hint)
 
 

@@ -73,7 +73,7 @@ class TokenChecks:
             raise Rejected(
                 f"this token of {workload.namespace}/{workload.serviceaccount} is not bound to a pod",
                 code=reasons.TOKEN_UNBOUND,
-                hint="this store sets SAFE_REQUIRE_POD_TOKENS: use a token from a projected volume of the pod",
+                hint="use a token from a projected volume of the pod",
             )
         if self._issuers.is_trusted(workload.issuer):
             await self.revocations.admit(token, workload)

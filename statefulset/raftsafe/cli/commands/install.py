@@ -1,24 +1,27 @@
 """`safe install`: print the manifests of an installation, for `kubectl apply -f -`.
 
-It contacts no cluster, so its output can be reviewed, committed to Git and compared before anybody applies it.
+It changes nothing, so its output can be reviewed, committed to Git and compared before anybody applies it. It reads the
+cluster only to keep the options of a store that is already installed.
 
 The order of an uninstallation matters: safe-control must remove the SafeSecrets' finalizers, and must be gone before
-the CA bundles that it publishes are deleted. Running pods keep their files, except those of a SafeSecret without
-`deletionPolicy: Retain`. On a cluster without RBAC, the first `kubectl delete` may leave the CRD.
+the CA bundles that it publishes are deleted. Running pods keep their files. On a cluster without RBAC, the first
+`kubectl delete` may leave the CRD.
 """
 
+import contextlib
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from raftsafe.cli import global_options, parsing
 from raftsafe.client.errors import usage
 from raftsafe.install import released
-from raftsafe.install.installation import NAMESPACE, REPLACE_AFTER, TAG_BEFORE_STRICT_REVEAL
+from raftsafe.install.installation import NAMESPACE, REPLACE_AFTER
 from raftsafe.model import shell
 from raftsafe.terminal import output
-lazy from raftsafe.cli.input import kms_file
+lazy from raftsafe.cli.input import installed_store, kms_file
 lazy from raftsafe.install import manifests, rights
 lazy from raftsafe.install.chart.write import write
 lazy from raftsafe.install.manifests import ManifestError
@@ -27,10 +30,6 @@ if TYPE_CHECKING:
     from raftsafe.install.manifests import Options
     from raftsafe.model.kube.documents import MutableDocument
 
-MANIFEST_HEADER: Final = (
-    "# raftsafe with {replicas} nodes. Applying this again resets that number, even after `kubectl scale`, and the "
-    "store\n# removes the members beyond it: pass --replicas each time.\n"
-)
 PURPOSE: Final = {
     "Namespace": "enforces the restricted Pod Security Standard",
     "PriorityClass": "lets the nodes and safe-control preempt other pods, and not be preempted by them",
@@ -58,7 +57,7 @@ PURPOSE: Final = {
 POLICY_PURPOSE: Final = {
     "raftsafe-size": "denies removing half or more of the nodes at once",
     "raftsafe-grants": "requires the store's permissions to write a SafeSecret",
-    "raftsafe-retain": "warns of a SafeSecret that its tool will delete or skip; never denies",
+    "raftsafe-retain": "denies a SafeSecret that is a hook which its tool will remove or skip",
     "raftsafe-orphan": "keeps the secret of a SafeSecret that is deleted with --cascade=orphan",
     "raftsafe-control-workloads": "lets safe-control change only the restart annotation of a pod template",
     "raftsafe-control-pods": "lets safe-control delete only injected pods and the store's members",
@@ -76,14 +75,17 @@ HELP_SECTIONS: Final = {
     "Monitoring": ("--service-monitor", "--monitor-label"),
     "Delivery": ("--restart-workloads", "--vault-json", "--webhook-port"),
     "Security": ("--strict-reveal", "--require-pod-tokens", "--assigned-user", "--kms"),
+    "Changing a store": ("--without",),
     "Output": ("--chart", "--review"),
 }
+_IMAGES: Final = {"image": "node", "control_image": "control", "sidecar_image": "sidecar"}
+"""The name of the image that each parameter sets."""
+_OWN_OBJECTS: Final = {"backup": "cronjob safe-backup", "monitor": "servicemonitor,prometheusrule safe"}
+"""The parameters that add objects, which `kubectl apply` would leave in place, and what to delete instead."""
 
 
 @parsing.command(sections=HELP_SECTIONS)
-@click.option(
-    "--replicas", type=click.Choice(["3", "5"]), default="3", show_default=True, help="Number of store nodes."
-)
+@click.option("--replicas", type=click.Choice([3, 5]), help="Number of store nodes. Default: 3.")
 @click.option(
     "--namespace",
     metavar="NAME",
@@ -103,9 +105,12 @@ HELP_SECTIONS: Final = {
     help="StorageClass of the volumes; '' for static volumes without one. Default: the cluster's default class.",
 )
 @click.option("--storage-size", metavar="SIZE", help="Size of each volume, for example 4Gi.")
-@click.option("--ephemeral", is_flag=True, help="No volumes, for evaluation: a pod that is deleted loses its data.")
+@click.option(
+    "--ephemeral", is_flag=True, default=None, help="No volumes, for evaluation: a pod that is deleted loses its data."
+)
 @click.option(
     "--service-monitor",
+    "monitor",
     metavar="NAMESPACE/SERVICEACCOUNT",
     help="Let this Prometheus scrape the nodes (Prometheus operator), and add alerts. It must mount a token: see "
     "docs/install.md.",
@@ -134,14 +139,15 @@ HELP_SECTIONS: Final = {
 )
 @click.option("--backup-storage-size", metavar="SIZE", help="Size of the backup volume. Default: 8Gi.")
 @click.option(
-    "--restart-workloads",
-    is_flag=True,
+    "--restart-workloads/--no-restart-workloads",
+    default=None,
     help="Let safe-control restart workloads after a change, if their pods request it (raftsafe.io/notify: restart). "
-    "Admission policies keep it from changing what a pod runs.",
+    "Admission policies keep it from changing what a pod runs. Default: on.",
 )
 @click.option(
     "--vault-json",
     is_flag=True,
+    default=None,
     help="Write JSON into every file that Vault's annotations request. Default: only into "
     "files named *.json; others contain `field: value` lines, as with Vault.",
 )
@@ -165,19 +171,20 @@ HELP_SECTIONS: Final = {
     "makes exceptions.",
 )
 @click.option(
-    "--strict-reveal",
-    is_flag=True,
+    "--strict-reveal/--no-strict-reveal",
+    default=None,
     help="Require create on safesecrets/value, besides get, to read or compare a value, so that a read-only role with "
-    "a wildcard reveals nothing. The role raftsafe-revealer has both.",
+    "a wildcard reveals nothing. The role raftsafe-revealer has both. Default: on.",
 )
 @click.option(
-    "--require-pod-tokens",
-    is_flag=True,
-    help="Deliver secrets only to tokens that are bound to a pod, so that the audit log always names one.",
+    "--require-pod-tokens/--no-require-pod-tokens",
+    default=None,
+    help="Deliver secrets only to tokens that are bound to a pod, so that the audit log always names one. Default: on.",
 )
 @click.option(
     "--assigned-user",
     is_flag=True,
+    default=None,
     help="Set no user or group ID in the pods, for a platform that assigns them, such as OpenShift.",
 )
 @click.option(
@@ -185,6 +192,12 @@ HELP_SECTIONS: Final = {
     metavar="FILE",
     help="Run this Kubernetes KMS v2 plugin in each node's pod, to encrypt the root key and the CAs. The file is YAML "
     "with its image and arguments: see docs/kms.md.",
+)
+@click.option(
+    "--without",
+    multiple=True,
+    metavar="OPTION",
+    help="Do not keep this option of the installed store, for example kms. Repeatable.",
 )
 @click.option(
     "--chart",
@@ -195,41 +208,16 @@ HELP_SECTIONS: Final = {
 @click.option(
     "--review", is_flag=True, help="List what would be applied, and every permission that it grants, instead of YAML."
 )
-def install(
-    replicas: str,
-    namespace: str | None,
-    image: str | None,
-    control_image: str | None,
-    sidecar_image: str | None,
-    storage_class: str | None,
-    storage_size: str | None,
-    ephemeral: bool,
-    service_monitor: str | None,
-    monitor_labels: tuple[str, ...],
-    backup: str | None,
-    backup_time_zone: str | None,
-    backup_keep: int | None,
-    backup_storage_class: str | None,
-    backup_storage_size: str | None,
-    restart_workloads: bool,
-    vault_json: bool,
-    webhook_port: int | None,
-    replace_after: str | None,
-    quota: str | None,
-    require_pod_tokens: bool,
-    assigned_user: bool,
-    kms: str | None,
-    chart: str | None,
-    review: bool,
-    strict_reveal: bool = False,
-) -> None:
+def install(namespace: str | None, without: tuple[str, ...], chart: str | None, review: bool, **typed: Any) -> None:
     """Print the manifests of a raftsafe installation. Nothing is applied.
 
+    If your kubeconfig's cluster already has the store, the manifests keep its options, so give only those that change.
+    To use no cluster, as for manifests in Git, set KUBECONFIG=/dev/null and give all options.
+
     \b
-    Install, or change an installation:
+    Install, upgrade, or change an installation:
       safe install | kubectl apply -f -
       kubectl -n raftsafe rollout status statefulset/safe
-    With 5 nodes, pass --replicas 5 each time: applying 3 again scales down to 3.
     \b
     Keep a copy of the root key, because the store's volumes cannot be read without it:
       (umask 077; kubectl -n raftsafe get secret raftsafe-identity -o yaml > ~/raftsafe-key.new) &&
@@ -249,50 +237,83 @@ def install(
     """
     store_namespace = global_options.store_namespace(namespace)
     global_options.warn_context_not_applied()
-    try:
-        options = manifests.Options(
-            replicas=int(replicas),
-            # A chart always has the default namespace. A --namespace of this command is passed on, so that
-            # `_write_chart` refuses it.
-            namespace=store_namespace if chart is None or namespace is not None else NAMESPACE,
-            image=released.image("node", image),
-            control_image=released.image("control", control_image),
-            sidecar_image=released.image("sidecar", sidecar_image),
-            storage_class=storage_class,
-            storage_size=storage_size,
-            ephemeral=ephemeral,
-            monitor=service_monitor,
-            monitor_labels=monitor_labels,
-            backup=backup,
-            backup_time_zone=backup_time_zone,
-            backup_keep=backup_keep,
-            backup_storage_class=backup_storage_class,
-            backup_storage_size=backup_storage_size,
-            restart_workloads=restart_workloads,
-            vault_json=vault_json,
-            webhook_port=webhook_port,
-            replace_after=replace_after,
-            quota=quota,
-            require_pod_tokens=require_pod_tokens,
-            assigned_user=assigned_user,
-            kms=None if kms is None else kms_file.read(kms),
-            strict_reveal=strict_reveal,
-        )
-    except manifests.ManifestError as error:
-        raise usage(str(error), "see `safe install --help`") from None
-    if strict_reveal and TAG_BEFORE_STRICT_REVEAL.search(options.image or ""):
-        output.note(f"warning: --strict-reveal has no effect with {options.image}: it needs nodes of 0.11.0 or later")
+    given = {name: value for name, value in typed.items() if value not in (None, ())}
+    if "kms" in given:
+        with _as_usage_error():
+            given["kms"] = kms_file.read(given["kms"])
     if chart is not None:
+        if without:
+            raise usage("--without cannot be used with --chart", "give Helm the value's default, such as --set quota=")
         if review:
             output.note("warning: --review has no effect with --chart; run it without --chart")
-        _write_chart(chart, options, store_namespace)
+        # A chart always has the default namespace. A --namespace of this command is passed on, so that `_write_chart`
+        # refuses it.
+        _write_chart(chart, _options(given, namespace or NAMESPACE), given, store_namespace)
         return
+    _options({}, store_namespace)  # an invalid namespace must not reach the API server
+    kept = _kept_options(store_namespace, given, _dropped(without, store_namespace))
+    labels = (*kept.get("monitor_labels", ()), *given.get("monitor_labels", ()))
+    options = _options({**kept, **given, "monitor_labels": labels}, store_namespace)
     documents = manifests.install(manifests.load(), options)
-    text = MANIFEST_HEADER.format(replicas=replicas) + manifests.render(documents).rstrip("\n")
-    output.say(format_review(documents) if review else text)
+    output.say(format_review(documents) if review else manifests.render(documents).rstrip("\n"))
 
 
-def _write_chart(folder: str, options: Options, release_namespace: str) -> None:
+def _options(chosen: Mapping[str, Any], namespace: str) -> Options:
+    """Validate the chosen options, and add the release's images. Raises ClientError (usage)."""
+    images = {parameter: released.image(name, chosen.get(parameter)) for parameter, name in _IMAGES.items()}
+    with _as_usage_error():
+        return manifests.Options(**{**chosen, **images}, namespace=namespace)
+
+
+@contextlib.contextmanager
+def _as_usage_error() -> Iterator[None]:
+    try:
+        yield
+    except ManifestError as error:
+        raise usage(str(error), "see `safe install --help`") from None
+
+
+def _option_names() -> dict[str, str]:
+    """Return the option of each parameter, without its dashes."""
+    return {str(parameter.name): parameter.opts[0].removeprefix("--") for parameter in install.params}
+
+
+def _dropped(without: Collection[str], namespace: str) -> set[str]:
+    """Return the parameters that --without names. Raises ClientError (usage)."""
+    parameters = {option: name for name, option in _option_names().items() if hasattr(manifests.Options, name)}
+    if not parameters.keys() >= set(without):
+        raise usage("--without needs the name of an option, without its dashes", "for example, --without kms")
+    for option in without:
+        if objects := _OWN_OBJECTS.get(parameters[option]):
+            message = f"--without cannot remove --{option}, because `kubectl apply` deletes no object"
+            raise usage(message, f"run `kubectl -n {namespace} delete {objects}`")
+    return {parameters[option] for option in without}
+
+
+def _kept_options(namespace: str, given: Collection[str], dropped: Collection[str]) -> dict[str, Any]:
+    """Return the installed store's options that this command does not change, and name them. Raises ClientError."""
+    context = click.get_current_context().find_root().params["context"]
+    found = installed_store.options(context, namespace)
+    # Labels add to the store's, whereas every other option replaces the store's value.
+    replaced = {*dropped, *(name for name in given if name != "monitor_labels")}
+    kept = {name: value for name, value in found.items() if name not in replaced}
+    if kept:
+        output.note(f"note: keeping the options of the installed store: {shell.quoted(*_as_words(kept))}")
+    return kept
+
+
+def _as_words(options: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the command line for these options. The KMS plugin is not shown, because it can have a credential."""
+    names = _option_names()
+    for name, value in options.items():
+        if isinstance(value, bool):
+            yield f"--{names[name]}" if value else f"--no-{names[name]}"
+            continue
+        for each in value if isinstance(value, tuple) else [value]:
+            yield from (f"--{names[name]}", "FILE" if name == "kms" else str(each))
+
+
+def _write_chart(folder: str, options: Options, given: Collection[str], release_namespace: str) -> None:
     """Write the Helm chart to a directory, and print the command that installs it. Raises ClientError (usage).
 
     A chart takes its namespace from the Helm release, so `options` must have the default namespace. `release_namespace`
@@ -303,7 +324,7 @@ def _write_chart(folder: str, options: Options, release_namespace: str) -> None:
             "--chart needs a directory, and no --namespace: `helm install` sets the namespace", "omit --namespace"
         )
     try:
-        write(Path(folder), options)
+        write(Path(folder), options, given)
     except (ManifestError, OSError) as error:
         raise usage(f"--chart: {error}", "specify a new directory") from None
     output.say(f"next: helm install raftsafe {shell.quoted(folder)} --namespace {release_namespace} --create-namespace")

@@ -76,6 +76,8 @@ class NextPods:
     """The secrets that their annotations name, or None if they get those of their namespace."""
     has_template_file: bool = False
     """Whether they have a template that only their sidecar can read."""
+    needs_jinja: bool = False
+    """Whether nothing is known, because they have an inline template and Jinja2 is not installed."""
 
 
 @dataclass(frozen=True)
@@ -141,6 +143,8 @@ class Installed:
     """The Preempted Events in the store's namespace."""
     next_pods: Sequence[NextPods] | Unknown = ()
     """What this version would do with each workload. Empty once the store is upgraded."""
+    roles_losing_reveal: Sequence[Document] | Unknown = ()
+    """The metadata of the roles that are meant to read values, and will not once the store is upgraded."""
     running_pods: Sequence[RunningPod] | Unknown = ()
     """The injected pods whose sidecar must be connected."""
     cut_off: Mapping[str, str] = field(default_factory=dict)

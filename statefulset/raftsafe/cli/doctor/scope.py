@@ -65,6 +65,7 @@ def _installed(namespace: str, installed: Installed) -> Installed:
         failed_creations=_kept(installed.failed_creations, lambda e: e["involvedObject"].get("namespace") == namespace),
         running_pods=_kept(installed.running_pods, lambda pod: pod.namespace == namespace),
         next_pods=_kept(installed.next_pods, lambda pods: pods.namespace == namespace),
+        roles_losing_reveal=_kept(installed.roles_losing_reveal, lambda role: role.get("namespace") == namespace),
         cut_off={pod: cause for pod, cause in installed.cut_off.items() if is_own(pod)},
         client_priorities=_by_name(installed.client_priorities, is_own),
         left_out=[(check, where) for check, where in installed.left_out if where == namespace],

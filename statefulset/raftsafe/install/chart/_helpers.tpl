@@ -1,8 +1,3 @@
-{{- /*
-`helm upgrade --reuse-values` replaces this chart's values.yaml with that of the installed chart. So any value that an
-earlier release lacked may be absent, and the default images are not values.
-*/}}
-
 {{- define "raftsafe.namespace" }}
   {{- .Values.namespaceOverride | default .Release.Namespace }}
 {{- end }}
@@ -15,7 +10,7 @@ earlier release lacked may be absent, and the default images are not values.
 {{- define "raftsafe.assignedUser" }}
   {{- $choice := toString .Values.assignedUser }}
   {{- $openshift := .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
-  {{- if or (eq $choice "true") (and (eq $choice "auto") $openshift) }}true{{ end }}
+  {{- if or (eq $choice "true") (and (ne $choice "false") $openshift) }}true{{ end }}
 {{- end }}
 
 {{- /* Takes a scalar. Its text. A values file gives floats, which Helm would print as 2.0270104e+07. */}}
@@ -29,13 +24,15 @@ earlier release lacked may be absent, and the default images are not values.
   {{- range $key, $value := $map }}{{ $_ := set $map $key (include "raftsafe.text" $value) }}{{ end }}
 {{- end }}
 
-{{- /* Takes the root and "node", "control" or "sidecar". Its entry in `images`, unless that is a default of 0.2.0. */}}
+{{- /* Takes the root. The registry that replaces that of the images, if any. */}}
+{{- define "raftsafe.registry" }}
+  {{- $registry := (.Values.image | default dict).registry | default (.Values.global | toJson | fromJson).imageRegistry }}
+  {{- if kindIs "string" $registry }}{{ $registry }}{{ end }}
+{{- end }}
+
+{{- /* Takes the root and "node", "control" or "sidecar". Its entry in `images`. */}}
 {{- define "raftsafe.pinnedImage" }}
-  {{- $values := (first .).Values }}
-  {{- $image := get ($values.images | default dict) (last .) | default "" }}
-  {{- /* Every later chart has createNamespace, so values without it were reused. A dependency gets it in any case. */}}
-  {{- $reused := or (not (hasKey $values "createNamespace")) (and (not (first .).Chart.IsRoot) (hasPrefix "localhost/" $image)) }}
-  {{- if not (and $reused (regexMatch `:0\.2\.0(@.*)?$` $image)) }}{{ $image }}{{ end }}
+  {{- get ((first .).Values.images | default dict) (last .) | default "" }}
 {{- end }}
 
 {{- /* Takes the same. The image to run. */}}
@@ -44,20 +41,13 @@ earlier release lacked may be absent, and the default images are not values.
   {{- $name := last . }}
   {{- $options := $root.Values.image | default dict }}
   {{- $version := `(:[^:/@]+)?(@.*)?$` }}
-  {{- $local := print "localhost/raftsafe/" $name }}
   {{- $image := get ($root.Chart.Annotations | default dict | toJson | fromJson) (print "raftsafe.io/" $name "-image") }}
-  {{- $image = $image | default (print $local ":" $root.Chart.AppVersion) }}
-  {{- /* A release that pulled 0.2.0 from another repository gets the new version from there. */}}
-  {{- $before := regexReplaceAll $version (get ($root.Values.images | default dict) $name | default $local) "" }}
-  {{- if not (eq $before $local (regexReplaceAll $version $image "")) }}
-    {{- $image = print $before ":" $root.Chart.AppVersion }}
-  {{- end }}
+  {{- $image = $image | default (print "localhost/raftsafe/" $name ":" $root.Chart.AppVersion) }}
   {{- with include "raftsafe.text" $options.tag }}
     {{- $image = print (regexReplaceAll $version $image "") ":" . }}
   {{- end }}
-  {{- $registry := $options.registry | default ($root.Values.global | toJson | fromJson).imageRegistry }}
-  {{- if and $registry (kindIs "string" $registry) }}
-    {{- $image = print (trimSuffix "/" $registry) "/" (regexReplaceAll `^(localhost|[^/]*[.:][^/]*)/` $image "") }}
+  {{- with include "raftsafe.registry" $root }}
+    {{- $image = print (trimSuffix "/" .) "/" (regexReplaceAll `^(localhost|[^/]*[.:][^/]*)/` $image "") }}
   {{- end }}
   {{- include "raftsafe.pinnedImage" . | default $image }}
 {{- end }}
@@ -102,6 +92,7 @@ separated by commas. An empty storageClass counts, because it selects static vol
     {{- end }}
   {{- end }}
   {{- with .Values.kms }}{{ include "raftsafe.checkKms" . }}{{ end }}
+  {{- include "raftsafe.checkUpgrade" . }}
 {{- end }}
 
 {{- /* Takes the value kms. Fails unless the plugin leaves the pod's own volumes alone. */}}

@@ -36,17 +36,21 @@ def _optional(pattern: re.Pattern[str]) -> Schema:
     return {"type": ["string", "null"], "pattern": f"^(|{pattern.pattern})$"}
 
 
+def _or_null(schema: Schema) -> Schema:
+    return {**schema, "type": [schema["type"], "null"]}
+
+
 def _port(ports: range) -> Schema:
     return {"type": "integer", "minimum": ports[0], "maximum": ports[-1]}
 
 
-_BOOLEAN: Final = {"type": "boolean"}
+_BOOLEAN: Final = {"type": ["boolean", "null"]}
 _STRING: Final = {"type": ["string", "null"]}
 _SCALAR: Final = {"type": ["string", "boolean", "integer", "null"], "minimum": -MAX_INT, "maximum": MAX_INT}
 """Text that Helm may have read as a number or a boolean, as in `--set podLabels.build=7`."""
 _OBJECT: Final = {"type": ["object", "null"]}
 _NAMED: Final = {"type": "object", "required": ["name"], "properties": {"name": {"type": "string"}}}
-_VOLUME: Final = {"storageClass": _optional(manifests.CLASS), "storageSize": _text(manifests.SIZE)}
+_VOLUME: Final = {"storageClass": _optional(manifests.CLASS), "storageSize": _or_null(_text(manifests.SIZE))}
 _QUANTITIES: Final = _map({"type": ["string", "number", "null"]})
 _POD: Final = {
     "podLabels": _map(_SCALAR),
@@ -91,7 +95,8 @@ SCHEMA: Final = _object(
         # For a parent chart: its global values, and the usual condition of a dependency.
         "global": {},
         "enabled": _BOOLEAN,
-        "replicas": {"enum": list(manifests.REPLICAS)},
+        "defaultsId": _STRING,
+        "replicas": {"enum": [*manifests.REPLICAS, None]},
         "image": _object(_IMAGE),
         "images": _object(
             {
@@ -102,11 +107,12 @@ SCHEMA: Final = _object(
         "imagePullSecrets": _list({**_NAMED, "type": ["object", "string"]}),
         **_VOLUME,
         **dict.fromkeys(("ephemeral", "restartWorkloads", "requirePodTokens", "strictReveal", "vaultJson"), _BOOLEAN),
-        "replaceAfter": {"anyOf": [_text(REPLACE_AFTER_PATTERN), {"const": False}]},
+        "replaceAfter": {"anyOf": [_or_null(_text(REPLACE_AFTER_PATTERN)), {"const": False}]},
         "quota": _optional(QUOTA),
-        "webhookPort": {**_port(manifests.PORTS), "type": ["integer", "null"]},
-        "assignedUser": {"enum": [True, False, "auto"]},
-        "kms": _KMS,
+        "webhookPort": _or_null(_port(manifests.PORTS)),
+        "assignedUser": {"enum": [True, False, "auto", None]},
+        # Helm would merge {} with the plugin of the previous release.
+        "kms": {"if": {"const": False}, "else": _KMS},
         "serviceMonitor": _optional(manifests.ACCOUNT),
         "monitoring": _object({"labels": _map(_SCALAR)}),
         "namespaceOverride": _optional(manifests.DNS_LABEL),
@@ -120,7 +126,7 @@ SCHEMA: Final = _object(
             {
                 "schedule": _optional(manifests.SCHEDULE),
                 "timeZone": _optional(manifests.TIME_ZONE),
-                "keep": {"type": "integer", "minimum": 1},
+                "keep": {"type": ["integer", "null"], "minimum": 1},
                 **_VOLUME,
                 **_WORKLOAD,
             }

@@ -18,7 +18,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from raftsafe.install import kms_plugin, manifests
-from raftsafe.install.installation import NAMESPACE, REPLACE_AFTER, STATEFULSET, STORE_LABEL, TAG_BEFORE_STRICT_REVEAL
+from raftsafe.install.installation import NAMESPACE, STATEFULSET, STORE_LABEL
+from raftsafe.install.installed import DEFAULTS
 from raftsafe.install.manifests import ManifestError, Options
 from raftsafe.model.basic import MAX_INT
 from raftsafe.model.kube.documents import MutableDocument
@@ -41,15 +42,22 @@ _BASELINE: Final = Options(
     backup="schedule mark of a backup",
     backup_keep=99999999,
     backup_storage_size="88888888Ti",
-    restart_workloads=True,
 )
 """Every component, with placeholders for its values."""
 _NAMESPACE: Final = 'include "raftsafe.namespace" .'
+_DEFAULTS: Final = {
+    "replicas": DEFAULTS["replicas"],
+    "storageSize": DEFAULTS["storage_size"],
+    "replaceAfter": DEFAULTS["replace_after"],
+    "webhookPort": DEFAULTS["webhook_port"],
+    "backup.keep": DEFAULTS["backup_keep"],
+    "backup.storageSize": DEFAULTS["backup_storage_size"],
+}
+"""What null means for these values."""
+_OR_DEFAULT: Final = {path: f"(.Values.{path} | default {json.dumps(value)})" for path, value in _DEFAULTS.items()}
 _MARKS: Final = {
-    # In a values file, YAML reads a bare off as false. Values that are reused from an older chart have none.
-    _BASELINE.replace_after: (
-        f'ternary "off" (.Values.replaceAfter | default "{REPLACE_AFTER}") (kindIs "bool" .Values.replaceAfter)'
-    ),
+    # In a values file, YAML reads a bare off as false.
+    _BASELINE.replace_after: f'ternary "off" {_OR_DEFAULT["replaceAfter"]} (kindIs "bool" .Values.replaceAfter)',
     _QUOTA: ".Values.quota",
     _PORT: "int .Values.webhookPort",
     _NAMESPACE_PLACEHOLDER: _NAMESPACE,
@@ -59,11 +67,11 @@ _MARKS: Final = {
     _BASELINE.control_image: 'include "raftsafe.image" (list . "control")',
     _BASELINE.sidecar_image: 'include "raftsafe.image" (list . "sidecar")',
     _CLASS: ".Values.storageClass",
-    _BASELINE.storage_size: ".Values.storageSize",
+    _BASELINE.storage_size: _OR_DEFAULT["storageSize"],
     _BASELINE.backup: ".Values.backup.schedule",
     _TIME_ZONE: ".Values.backup.timeZone",
-    _BASELINE.backup_keep: "int .Values.backup.keep",
-    _BASELINE.backup_storage_size: ".Values.backup.storageSize",
+    _BASELINE.backup_keep: f"int {_OR_DEFAULT['backup.keep']}",
+    _BASELINE.backup_storage_size: _OR_DEFAULT["backup.storageSize"],
     _BACKUP_CLASS: ".Values.backup.storageClass",
 }
 """Each placeholder, and the expression that replaces it."""
@@ -73,8 +81,9 @@ _CHOICES: Final[Mapping[str, Mapping[str, Any]]] = {
     'and (not .Values.ephemeral) (kindIs "string" .Values.storageClass)': {"storage_class": _CLASS},
     "eq (int .Values.replicas) 5": {"replicas": 5},
     ".Values.quota": {"quota": _QUOTA},
-    ".Values.requirePodTokens": {"require_pod_tokens": True},
-    ".Values.strictReveal": {"strict_reveal": True},
+    'eq (toString .Values.requirePodTokens) "false"': {"require_pod_tokens": False},
+    'eq (toString .Values.strictReveal) "false"': {"strict_reveal": False},
+    'eq (toString .Values.restartWorkloads) "false"': {"restart_workloads": False},
     ".Values.vaultJson": {"vault_json": True},
     ".Values.webhookPort": {"webhook_port": _PORT},
     'include "raftsafe.assignedUser" .': {"assigned_user": True},
@@ -87,12 +96,11 @@ place follow this order."""
 _COMPONENTS: Final = (
     ("monitoring", manifests.MONITORING, ".Values.serviceMonitor"),
     ("backup", manifests.BACKUP, "(.Values.backup).schedule"),
-    ("restarts", manifests.RESTARTS, ".Values.restartWorkloads"),
 )
 """File name, folder and condition, in the order in which manifests.install appends them."""
 _RULES: Final = {
     "maxLimit": MAX_INT,
-    "tagBeforeStrictReveal": TAG_BEFORE_STRICT_REVEAL.pattern,
+    "defaults": _DEFAULTS,
     "outsideContainer": kms_plugin.OUTSIDE_CONTAINER,
     "reservedVolumes": kms_plugin.RESERVED_VOLUMES,
     "reservedName": kms_plugin.RESERVED_NAME,

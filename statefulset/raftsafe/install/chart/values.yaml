@@ -1,4 +1,4 @@
-# The number of store nodes. Set it to 5 if the store must survive the loss of two store nodes at once.
+# The number of store nodes, by default 3. Set it to 5 if the store must survive the loss of two store nodes at once.
 replicas: $replicas
 
 # Leave these keys empty to use the images that Chart.yaml names, or else the images of the chart's version.
@@ -14,48 +14,47 @@ image:
   pullPolicy: ""
 # Complete image names, which override `image`. If you set them, change them yourself at each upgrade.
 images:
-  node: ""
-  control: ""
-  sidecar: ""
+  node: $image
+  control: $control_image
+  sidecar: $sidecar_image
 # Pull secrets, in addition to global.imagePullSecrets. They are also added to injected pods, which need Secrets of the
 # same names in their own namespace.
 imagePullSecrets: []
 
 # StorageClass and size of each store node's volume. null selects the cluster's default class, and "" selects no class,
-# for static volumes. `helm upgrade` alone cannot change these values; see docs/operating.md.
+# for static volumes. The default size is 4Gi. `helm upgrade` alone cannot change these values; see docs/operating.md.
 storageClass: $storage_class
 storageSize: $storage_size
-# Runs the store without volumes, for evaluation. A store pod that is deleted loses its data.
+# If true, the store runs without volumes, for evaluation. A store pod that is deleted loses its data.
 # storageClass and storageSize are then ignored.
 ephemeral: $ephemeral
 
 # How long a Kubernetes node must be down or drained before the store node on it is replaced, such as "90s" or "2h".
-# Choose a time that is longer than your maintenance takes. "off" turns automatic replacement off.
+# The default is "15m". Choose a time that is longer than your maintenance takes. "off" turns automatic replacement off.
 replaceAfter: $replace_after
 # The default limits of a namespace, such as "secrets=500,bytes=64Mi". If empty, there are no limits.
 # `safe quota` sets other limits for a single namespace.
 quota: $quota
-# Set this to true if any workload uses raftsafe.io/notify: restart. safe-control can then restart workloads and delete
-# injected pods in every namespace. Admission policies keep it from changing what a pod runs.
+# Unless this is false, safe-control can restart workloads and delete injected pods in every namespace, as
+# raftsafe.io/notify: restart requires. Admission policies keep it from changing what a pod runs.
 restartWorkloads: $restart_workloads
 # Set this to true if your pods keep Vault's annotations, and your applications expect JSON in every file that those
 # annotations request. If false, only files named *.json get JSON.
 vaultJson: $vault_json
-# Set this to true so that a read-only role with a wildcard cannot read values. Reading or comparing a value then needs
-# both get and create on safesecrets/value. The role raftsafe-revealer has both verbs. First add create to any role of
-# your own that should read values.
+# Unless this is false, reading or comparing a value needs both get and create on safesecrets/value, so that a read-only
+# role with a wildcard cannot read values.
 strictReveal: $strict_reveal
-# Set this to true if the audit log must name a pod for every delivery. The store then delivers secrets only to clients
-# whose token is bound to a pod.
+# Unless this is false, the store delivers secrets only to clients whose token is bound to a pod, so that the audit log
+# names a pod for every delivery.
 requirePodTokens: $require_pod_tokens
 # The port of safe-control's webhook. null means 10250, which private GKE clusters need. If safe-control runs on the
 # host network, use 9443, because the kubelet listens on 10250.
 webhookPort: $webhook_port
 # If true, the pods set no user or group ID, so that the platform can assign them. If false, they run as user 65532.
-# "auto" means true on OpenShift, and false elsewhere.
+# null and "auto" mean true on OpenShift, and false elsewhere.
 assignedUser: $assigned_user
 # A Kubernetes KMS v2 plugin that encrypts the root key and the CAs: image, args and so on, as in docs/kms.md. In an
-# existing store, run `safe keys kms on` after adding it, and `safe keys kms off` before removing it.
+# existing store, run `safe keys kms on` after adding it, and `safe keys kms off` before setting it to false.
 kms: $kms
 
 # The "namespace/serviceaccount" of a Prometheus that may scrape the nodes. Also adds alerts and a dashboard, and needs
@@ -122,9 +121,12 @@ backup:
   schedule: $backup
   # The schedule's time zone, such as Europe/Oslo. If empty, the control plane's time zone applies.
   timeZone: $backup_time_zone
-  # How many of the newest backups stay on the backup volume. The volume needs room for one more, because the oldest
-  # backup is removed only after the new one is written.
+  # How many of the newest backups stay on the backup volume, by default 14. The volume needs room for one more, because
+  # the oldest backup is removed only after the new one is written.
   keep: $backup_keep
-  # StorageClass and size of the backup volume. Choose storage that is separate from the nodes'.
-  storageClass: $backup_class
-  storageSize: $backup_size
+  # StorageClass and size of the backup volume, by default 8Gi. Choose storage that is separate from the nodes'.
+  storageClass: $backup_storage_class
+  storageSize: $backup_storage_size
+
+# Do not set this. The chart uses it to refuse `helm upgrade --reuse-values` from a chart with other defaults.
+defaultsId: $defaults_id

@@ -1,18 +1,21 @@
 """Writes the chart: templates, values with their schema, and what Helm shows after an installation."""
 
+import dataclasses
+import hashlib
 import json
 import string
+from collections.abc import Collection
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from raftsafe.install import manifests
 from raftsafe.install.chart.schema import SCHEMA
 from raftsafe.install.chart.templates import templates
-from raftsafe.install.installation import REPLACE_AFTER
 from raftsafe.install.manifests import ManifestError, Options
 from raftsafe.version import VERSION
 
 _HERE: Final = Path(__file__).parent
+_WRITTEN_TEMPLATES: Final = ("NOTES.txt", "_helpers.tpl", "_kept.tpl")
 _CHART: Final = {
     "apiVersion": "v2",
     "name": "raftsafe",
@@ -24,19 +27,25 @@ _CHART: Final = {
 }
 
 
-def write(folder: Path, options: Options) -> None:
-    """Write a chart with `options` as its default values into an empty directory. Raise ManifestError or OSError."""
+def write(folder: Path, options: Options, given: Collection[str] = ()) -> None:
+    """Write a chart with `options` as its default values into an empty directory. Raise ManifestError or OSError.
+
+    `given` names the options that the user has typed. They count as chosen even if they have their default value.
+    """
     if folder.exists() and any(folder.iterdir()):
         raise ManifestError(f"{folder} is not empty; specify a new directory")
-    # The default images are annotations in Chart.yaml, not values. As values, `helm upgrade --reuse-values` would keep
-    # those of the old chart.
+    # The default images are annotations in Chart.yaml, because the values `image` and `images` override them.
     images = {"node": options.image, "control": options.control_image, "sidecar": options.sidecar_image}
     annotations = {f"raftsafe.io/{name}-image": image for name, image in images.items() if image}
+    chosen = _chosen(options, given)
+    defaults_id = json.dumps(hashlib.sha256(json.dumps(chosen).encode()).hexdigest()[:12])
+    values = string.Template((_HERE / "values.yaml").read_text("utf-8"))
     files = {
         "Chart.yaml": json.dumps({**_CHART, "annotations": annotations}, indent=2) + "\n",
-        "values.yaml": _values(options),
+        "values.yaml": values.substitute(chosen, defaults_id=defaults_id),
         "values.schema.json": json.dumps(SCHEMA, indent=2) + "\n",
-        **{f"templates/{name}": (_HERE / name).read_text("utf-8") for name in ("NOTES.txt", "_helpers.tpl")},
+        "templates/_id.tpl": f'{{{{- define "raftsafe.defaultsId" }}}}{{{{ {defaults_id} }}}}{{{{ end }}}}\n',
+        **{f"templates/{name}": (_HERE / name).read_text("utf-8") for name in _WRITTEN_TEMPLATES},
         **{f"templates/{name}": text for name, text in templates().items()},
     }
     for name, text in files.items():
@@ -45,29 +54,18 @@ def write(folder: Path, options: Options) -> None:
         path.write_text(text, "utf-8")
 
 
-def _values(options: Options) -> str:
-    """Fill in values.yaml. The values are written as JSON, which every YAML parser reads the same way."""
-    chosen: dict[str, Any] = {
-        "replicas": options.replicas,
-        "storage_class": options.storage_class,
-        "storage_size": options.storage_size or "4Gi",
-        "ephemeral": options.ephemeral,
-        "monitor": options.monitor or "",
-        "monitor_labels": manifests.labels(options.monitor_labels),
-        "restart_workloads": options.restart_workloads,
-        "vault_json": options.vault_json,
-        "assigned_user": options.assigned_user or "auto",
-        "require_pod_tokens": options.require_pod_tokens,
-        "strict_reveal": options.strict_reveal,
-        "webhook_port": options.webhook_port,
-        "replace_after": options.replace_after or REPLACE_AFTER,
-        "quota": options.quota or "",
-        "kms": options.kms or {},
-        "backup": options.backup or "",
-        "backup_time_zone": options.backup_time_zone or "",
-        "backup_keep": options.backup_keep or 14,
-        "backup_class": options.backup_storage_class,
-        "backup_size": options.backup_storage_size or "8Gi",
+def _chosen(options: Options, given: Collection[str]) -> dict[str, str]:
+    """Return the text for each placeholder of values.yaml. It is JSON, which every YAML parser reads the same way.
+
+    An option that nobody has chosen is null, so that _kept.tpl can tell a forgotten option from one that is turned off.
+    """
+    defaults = dataclasses.asdict(Options())
+    chosen = {
+        name: value if name in given or value != defaults[name] else None
+        for name, value in dataclasses.asdict(options).items()
     }
-    text = string.Template((_HERE / "values.yaml").read_text("utf-8"))
-    return text.substitute({name: json.dumps(value) for name, value in chosen.items()})
+    chosen["monitor_labels"] = manifests.labels(options.monitor_labels) or None
+    for name in ("image", "control_image", "sidecar_image"):
+        # The empty string selects the image in Chart.yaml.
+        chosen[name] = "" if name in given else None
+    return {name: json.dumps(value) for name, value in chosen.items()}

@@ -58,10 +58,10 @@ def name_applier_image(manual: Path, version: str, reference: str) -> None:
 
 
 def _safe_install(source: Path, *options: str) -> str:
-    """Run `safe install` from these sources, and return its output."""
+    """Run `safe install` from these sources and without a cluster, and return its output."""
     command = [sys.executable, "-B", "-P", "-m", "raftsafe.cli", "install", *options]
     roots = [str(source / root) for root in ("node", "sidecar", "statefulset")]
-    return run(*command, cwd=source, env={"PYTHONPATH": ":".join(roots)})
+    return run(*command, cwd=source, env={"PYTHONPATH": ":".join(roots), "KUBECONFIG": "/dev/null"})
 
 
 def archive(directory: Path, timestamp: int) -> bytes:

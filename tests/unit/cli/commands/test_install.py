@@ -30,14 +30,6 @@ def test_options_are_applied_to_the_manifests(capsys):
     assert list(parse(capsys.readouterr().out)) == manifests.install(manifests.load(), options)
 
 
-@pytest.mark.parametrize("replicas", ["3", "5"])
-def test_header_warns_that_applying_again_resets_the_replicas(replicas, capsys):
-    assert run(["install", "--replicas", replicas]) == 0
-    head = capsys.readouterr().out.partition("---")[0]
-    assert f"with {replicas} nodes" in head and "--replicas" in head
-    assert all(line.startswith("# ") for line in head.splitlines()), "nothing that kubectl would read"
-
-
 def environment(container):
     """Return the variables as a kubelet would set them."""
     return {each["name"]: each.get("value", "pod").replace("$(SAFE_NAMESPACE)", "pod") for each in container["env"]}
@@ -53,12 +45,17 @@ def test_replace_after_is_passed_to_safe_control(wait, seconds, capsys):
         settings.load(env | {"SAFE_REPLACE_AFTER": "15"})
 
 
-@pytest.mark.parametrize("required", [False, True])
-def test_pod_tokens_are_required_only_on_request(capsys, required):
-    assert run(["install", *["--require-pod-tokens"] * required]) == 0
-    (nodes,) = (each for each in parse(capsys.readouterr().out) if each["kind"] == "StatefulSet")
-    env = nodes["spec"]["template"]["spec"]["containers"][0]["env"]
-    assert ({"name": "SAFE_REQUIRE_POD_TOKENS", "value": "true"} in env) == required
+@pytest.mark.parametrize("off", [None, "strict-reveal", "require-pod-tokens", "restart-workloads"])
+def test_each_protection_is_on_unless_it_is_turned_off(capsys, off):
+    assert run(["install", *([f"--no-{off}"] if off else [])]) == 0
+    found = {(each["kind"], each["metadata"]["name"]): each for each in parse(capsys.readouterr().out)}
+    env = environment(found["StatefulSet", "safe"]["spec"]["template"]["spec"]["containers"][0])
+    states = {
+        "strict-reveal": env["SAFE_STRICT_REVEAL"] == "true",
+        "require-pod-tokens": env["SAFE_REQUIRE_POD_TOKENS"] == "true",
+        "restart-workloads": bool(found["ClusterRoleBinding", "raftsafe-restart"]["subjects"]),
+    }
+    assert states == {name: name != off for name in states}
 
 
 def test_options_of_safe_control_reach_its_settings_its_port_and_its_policy(capsys):
@@ -96,6 +93,7 @@ def test_review_gives_each_admission_policy_its_own_purpose(namespace, capsys):
         ["--image", "a b"],
         ["--webhook-port", "443"],
         ["--replace-after", "0"],
+        ["--without", "kmss"],
     ],
 )
 def test_invalid_options_are_usage_errors(arguments, capsys):
@@ -124,9 +122,7 @@ def test_a_chart_is_written_once_with_the_options_as_its_values(tmp_path, capsys
 def test_documented_uninstall_leaves_nothing_behind():
     """SafeSecrets while the controller can still let them go; its bundles when it cannot make them again."""
     text = (Path(__file__).parents[4] / "docs" / "operating.md").read_text("utf-8")
-    before, _, after = text.partition(
-        "(set -o pipefail; safe install OPTIONS | kubectl delete --ignore-not-found -f -) &&"
-    )
+    before, _, after = text.partition("(set -o pipefail; safe install | kubectl delete --ignore-not-found -f -) &&")
     assert before.rstrip().endswith("kubectl delete safesecrets --all -A")
     key, _, value = after.split()[5].partition("=")
     assert after.split()[:5] == ["kubectl", "delete", "configmaps", "-A", "-l"] and bundle.LABELS[key] == value
@@ -177,13 +173,3 @@ def test_install_refuses_two_namespace_options_that_disagree(capsys):
 def test_chart_hint_names_the_namespace_of_the_global_option(tmp_path, capsys):
     assert run(["--store-namespace", "other", "install", "--chart", str(tmp_path / "chart")]) == 0
     assert "--namespace other " in capsys.readouterr().out
-
-
-@pytest.mark.parametrize(
-    ("image", "warns"), [("node:0.10.0", True), ("node:0.9.0@sha256:" + "0" * 64, True), ("node:0.11.0", False)]
-)
-def test_strict_reveal_warns_of_an_image_that_ignores_it(capfd, image, warns):
-    assert run(["install", "--strict-reveal", "--image", f"registry.example/{image}"]) == 0
-    printed = capfd.readouterr()
-    assert "SAFE_STRICT_REVEAL" in printed.out
-    assert ("--strict-reveal has no effect" in printed.err) == warns

@@ -220,7 +220,6 @@ def test_unknown_facts_are_skipped_instead_of_ok() -> None:
         "install",
         "services",
         "sidecars",
-        "upgrade",
     }
     assert not [each for each in found if "respond" in each.what], "the nodes may be healthy"
 
@@ -230,7 +229,7 @@ def test_findings_are_sorted_worst_first() -> None:
     assert [each.level for each in found] == sorted(
         (each.level for each in found), key=("FAIL", "warn", "skipped", "ok").index
     )
-    assert summary(found).startswith("FAIL quorum; warn members, versions; skipped 14; ok ")
+    assert summary(found).startswith("FAIL quorum; warn members, versions; skipped 13; ok ")
 
 
 @pytest.mark.parametrize(

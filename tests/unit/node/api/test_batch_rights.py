@@ -6,7 +6,7 @@ import pytest
 
 USER = "system:serviceaccount:payments:api"
 WRITE = [("create", "safesecrets"), ("update", "safesecrets"), ("update", "safesecrets/grant")]
-READ = [("get", "safesecrets"), ("get", "safesecrets/value")]
+READ = [("get", "safesecrets"), ("get", "safesecrets/value"), ("create", "safesecrets/value")]
 
 
 def allow(api, rights, *namespaces):

@@ -97,7 +97,7 @@ async def test_a_team_does_not_learn_the_service_accounts_of_other_namespaces(ap
 
 
 async def test_a_revealer_sees_exactly_which_fields_changed(api):
-    log_in(api, "revealer", EDITOR, ("get", "safesecrets/value", "payments", "db"))
+    log_in(api, "revealer", EDITOR, ("*", "safesecrets/value", "payments", "db"))
     await write(api, "PUT", {"a": "1", "b": "1", "c": "1", "d": "1"})
     for _ in range(2):
         await write(api, "PUT", {"a": "1", "b": "2", "c": "22", "e": "1"})

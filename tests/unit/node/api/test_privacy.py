@@ -22,6 +22,7 @@ from .canary_steps import PATH, admit, advance, fail, settle
 TEAM = "system:serviceaccount:payments:api"
 OWN = {("*", "safesecrets", "payments", "*")}
 PATHS = (PATH, f"{PATH}/history", f"{PATH}/rollout", "/v1/secrets?namespace=payments")
+NAMED = frozenset({"payments/db", "payments/ca"})
 FOREIGN = re.compile(rb"bank|vault|teller|ledger")
 
 
@@ -36,7 +37,7 @@ async def shared(api, monkeypatch):
         api, Undone(Cause.CHECK_FAILED, "bank/vault-0", "GET /ledger: refused"), "bank/vault-0: GET /ledger: refused"
     )
     report = Report(notify="GET /ledger: refused", unwell="no ledger", held="no ledger", told=99)
-    theirs = {"namespace": "bank", "serviceaccount": "teller", "report": report, "at_ms": 1}
+    theirs = {"namespace": "bank", "serviceaccount": "teller", "report": report, "at_ms": 1, "named": NAMED}
     node.sidecars.add("api-0", {"payments/db": 3})
     node.sidecars.add("vault-0", {"payments/db": 3}, **theirs)
     node.sidecars.add("vault-1", {"payments/db": 1}, **theirs)
@@ -77,7 +78,7 @@ async def test_no_response_names_a_pod_of_another_namespace(shared):
 )
 async def test_list_permission_reveals_all_pods(shared, right):
     shared.node.authorizer.rights[TEAM].add(right)
-    for_the_rest_of_the_history = {("get", "safesecrets/value", "payments", "db"), ("list", "safesecrets", "ops", "")}
+    for_the_rest_of_the_history = {("*", "safesecrets/value", "payments", "db"), ("list", "safesecrets", "ops", "")}
     shared.node.authorizer.rights[TEAM] |= for_the_rest_of_the_history
     for path in PATHS:
         assert (await seen(shared, path)).body == (await shared.call("GET", path)).body
@@ -106,7 +107,7 @@ async def test_pods_are_hidden_when_rights_cannot_be_reviewed(shared, monkeypatc
 
 async def test_one_request_costs_a_bounded_number_of_reviews(shared):
     for number in range(100):
-        shared.node.sidecars.add("web", {}, namespace=f"team-{number}")
+        shared.node.sidecars.add("web", {}, namespace=f"team-{number}", named=NAMED)
     shared.node.authorizer.asked.clear()
     assert (await seen(shared)).json["total"] == 103
     assert len(shared.node.authorizer.asked) == 3 + privacy.MAX_REVIEWED_NAMESPACES

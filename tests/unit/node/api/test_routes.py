@@ -99,6 +99,8 @@ async def test_handler_checks_exactly_its_declared_permissions(api, route: Route
         await api.call("GET", f"{path}?compare=true")
     if route.action == "secret.apply":
         await api.call("POST", f"{path}?dry_run=true", body)
+    if GET_VALUE in needs:
+        needs.append(routes.CREATE_VALUE)
     asked = {(right.verb, right.what) for right in api.node.authorizer.asked}
     assert asked == {(need.verb, auth.right_of(need, "a/b", "").what) for need in needs}
 

@@ -3,8 +3,8 @@
 nodes.py         checks the store's members, as do pods.py, storage.py, kms.py, restart.py and updates.py
 installation.py  checks the installed objects; machines.py, capacity.py, network.py and dns.py check the cluster
 swap.py          checks whether the store's containers can be swapped
-reveal.py        checks whether a role that only reads can reveal values
+reveal.py        tells whether the user can reveal values
 canaries.py      checks secrets, as do rotations.py, appliers.py, expiry.py and safesecrets.py
 quotas.py        checks the limits of namespaces
-workloads.py     checks the applications' pods, as do crashes.py, readers.py, old_sidecars.py and restored.py
+workloads.py     checks the applications' pods, as do crashes.py, upgrade.py, old_sidecars.py and restored.py
 """

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
 from raftsafe.cli.doctor.facts import Facts, Installed, NextPods, Unknown
-from raftsafe.cli.doctor.finding import Finding, installation_check
+from raftsafe.cli.doctor.finding import Finding, few, installation_check, node_statuses, why_no_status
 from raftsafe.model.api.answers import Secret, Sidecar
 from raftsafe.terminal import output
 
@@ -14,6 +14,9 @@ _MAX_SECRETS_SHOWN = 50
 @installation_check("upgrade")
 def upgrade(facts: Facts, installed: Installed) -> Iterator[Finding]:
     """Warn about each such workload. The list is never cut, because each of them needs a decision."""
+    if not node_statuses(facts):
+        yield Finding("upgrade", "skipped", why_no_status(facts))
+        return
     if isinstance(installed.next_pods, Unknown):
         yield Finding("upgrade", "skipped", installed.next_pods.why)
         return
@@ -22,9 +25,22 @@ def upgrade(facts: Facts, installed: Installed) -> Iterator[Finding]:
         for pods in installed.next_pods
         if pods.denial
     ]
-    if admitted := [pods for pods in installed.next_pods if not pods.denial]:
+    if unchecked := [pods.title for pods in installed.next_pods if pods.needs_jinja]:
+        what = f"the templates of {few(unchecked)} can be checked only with Jinja2"
+        findings.append(Finding("upgrade", "warn", what, "run `pip install 'raftsafe[cli,template]'`"))
+    if admitted := [pods for pods in installed.next_pods if not (pods.denial or pods.needs_jinja)]:
         findings += _losses(facts, admitted)
+    findings += _roles(installed)
     yield from findings or [Finding("upgrade", "ok", "no workload has to be changed for this version")]
+
+
+def _roles(installed: Installed) -> Iterator[Finding]:
+    if isinstance(installed.roles_losing_reveal, Unknown):
+        yield Finding("upgrade", "skipped", installed.roles_losing_reveal.why)
+        return
+    for role in installed.roles_losing_reveal:
+        title = f"Role {role['namespace']}/{role['name']}" if "namespace" in role else f"ClusterRole {role['name']}"
+        yield Finding("upgrade", "warn", f"{title} will not read values", "give it create on safesecrets/value")
 
 
 def _losses(facts: Facts, admitted: Sequence[NextPods]) -> Iterator[Finding]:

@@ -371,6 +371,7 @@ def _read_installation(
         unreachable_webhooks=unreachable,
         cut_off=cut_off,
         next_pods=gather_upgrade.next_pods(api, store.result()["nodes"], budget, vault_json=_has_vault_json(control)),
+        roles_losing_reveal=gather_upgrade.roles_losing_reveal(api, store.result()["nodes"]),
         left_out=budget.left_out,
     )
 

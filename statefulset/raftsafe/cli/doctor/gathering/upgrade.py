@@ -29,16 +29,38 @@ def next_pods(
 
     `vault_json` is the webhook's setting SAFE_VAULT_JSON.
     """
-    statuses = () if isinstance(nodes, Unknown) else (node.status for node in nodes if node.status)
-    if all(status.newest_level >= Level.PLANS for status in statuses):
+    if not _has_older_node(nodes):
         return []
     try:
-        found = filter(None, (_predict(*each, vault_json) for each in _templates(api)))
+        found = filter(None, (_next_pods_of(*each, vault_json) for each in _templates(api)))
         return [each for each in found if budget.admits("upgrade", each.namespace, each)]
     except ForbiddenError:
         return Unknown("you may not list the workloads and pods of all namespaces", refused=True)
     except UnavailableError as error:
         return Unknown(str(error), unavailable=True)
+
+
+def roles_losing_reveal(api: Api, nodes: Sequence[Node] | Unknown) -> list[Document] | Unknown:
+    """Return the metadata of the roles that name safesecrets/value, but lack the verb that strict reveal requires."""
+    if not _has_older_node(nodes):
+        return []
+    try:
+        roles = (role for kind in (kube_paths.CLUSTER_ROLES, kube_paths.ROLES) for role in api.items(kind.everywhere()))
+        return [role["metadata"] for role in roles if _loses_reveal(role.get("rules") or ())]
+    except ForbiddenError:
+        return Unknown("you may not list the roles of all namespaces", refused=True)
+    except UnavailableError as error:
+        return Unknown(str(error), unavailable=True)
+
+
+def _loses_reveal(rules: Sequence[Document]) -> bool:
+    verbs = {verb for rule in rules if "safesecrets/value" in rule.get("resources", ()) for verb in rule["verbs"]}
+    return "get" in verbs and verbs.isdisjoint({"create", "*"})
+
+
+def _has_older_node(nodes: Sequence[Node] | Unknown) -> bool:
+    statuses = () if isinstance(nodes, Unknown) else (node.status for node in nodes if node.status)
+    return any(status.newest_level < Level.PLANS for status in statuses)
 
 
 def _templates(api: Api) -> Iterator[tuple[str, str, Document]]:
@@ -59,13 +81,23 @@ def _templates(api: Api) -> Iterator[tuple[str, str, Document]]:
             yield title, pod.metadata.namespace, listed
 
 
-def _predict(title: str, namespace: str, template: Document, vault_json: bool) -> NextPods | None:
+def _next_pods_of(title: str, namespace: str, template: Document, vault_json: bool) -> NextPods | None:
+    if namespace in admission.SYSTEM_NAMESPACES:
+        return None
+    pods = NextPods(title, namespace, decode(template).spec.account)
+    try:
+        return _predict(pods, template, vault_json)
+    except ModuleNotFoundError:
+        return replace(pods, needs_jinja=True)
+
+
+def _predict(pods: NextPods, template: Document, vault_json: bool) -> NextPods | None:
     """Return None if the pods are admitted, and get the same secrets as before."""
     pod = decode(template)
+    namespace = pods.namespace
     annotations = pod.metadata.annotations
-    pods = NextPods(title, namespace, pod.spec.account, admission.denial(template, namespace, vault_json))
-    if pods.denial:
-        return pods
+    if denial := admission.denial(template, namespace, vault_json):
+        return replace(pods, denial=denial)
     if (pod.metadata.labels | annotations).get(INJECT) != "true" or annotations.get(f"{PREFIX}secrets", "").strip():
         return None
     try:

@@ -184,32 +184,15 @@ def test_changed_service_is_reported() -> None:
     assert levels(found, "services") == ["FAIL"] and "safe-admin" in said(found, "services")
 
 
-def test_remedy_for_missing_objects_keeps_the_install_options() -> None:
-    options = manifests.Options(replicas=5, image="a/node:1", sidecar_image="a/sidecar:1", storage_class="")
-    documents = {
-        f"{each['kind']} {each['metadata']['name']}": each for each in manifests.install(manifests.load(), options)
-    }
+def test_remedy_for_missing_objects_names_the_store_and_its_tool() -> None:
+    documents = {f"{each['kind']} {each['metadata']['name']}": each for each in manifests.load()}
     found = facts(installed=Installed(documents=documents), namespace="store")
-    typed = (
-        "safe install --namespace store --replicas 5 --image a/node:1 --storage-class '' --sidecar-image a/sidecar:1"
-    )
-    assert commands.reapply(found) == f"`{typed} | kubectl apply -f -`"
+    assert commands.reapply(found) == "`safe --store-namespace store install | kubectl apply -f -`"
     assert commands.reapply(facts(installed=Unknown("no"))) == "`safe install | kubectl apply -f -`"
     documents["StatefulSet safe"]["metadata"]["annotations"] = {"meta.helm.sh/release-name": "vault"}
-    assert commands.reapply(found) == "`helm -n store upgrade vault CHART --reuse-values`"
+    assert commands.reapply(found) == "`helm -n store upgrade vault CHART --reset-then-reuse-values`"
     documents["StatefulSet safe"]["metadata"]["annotations"]["meta.helm.sh/release-namespace"] = "parent"
-    assert commands.reapply(found) == "`helm -n parent upgrade vault CHART --reuse-values`"
-
-
-def test_the_command_that_reapplies_keeps_the_user_and_the_settings() -> None:
-    options = manifests.Options(
-        assigned_user=True, quota="secrets=5", require_pod_tokens=True, replace_after="off", webhook_port=9443
-    )
-    documents = {
-        f"{each['kind']} {each['metadata']['name']}": each for each in manifests.install(manifests.load(), options)
-    }
-    typed = "--assigned-user --quota secrets=5 --require-pod-tokens --replace-after off --webhook-port 9443"
-    assert typed in commands.reapply(facts(installed=installed(documents=documents)))
+    assert commands.reapply(found) == "`helm -n parent upgrade vault CHART --reset-then-reuse-values`"
 
 
 def test_manual_change_is_reported_with_the_command_that_reverts_it() -> None:

@@ -2,10 +2,8 @@
 
 import pytest
 
-from raftsafe.cli.doctor import commands
 from raftsafe.cli.doctor.facts import Unknown
 from raftsafe.cli.doctor.findings import examine
-from raftsafe.install import manifests
 
 from ..healthy import facts, installed, node
 
@@ -53,9 +51,3 @@ def test_plaintext_copies_are_named():
     assert first.level == "warn" and first.remedy.endswith("`kubectl -n raftsafe delete secret raftsafe-identity-0a`")
     unseen = findings({}, {}, {}, secrets=Unknown("you may not list Secrets"))
     assert [each.level for each in unseen if each.check == "kms"] == ["skipped", "ok"]
-
-
-def test_the_command_to_apply_the_manifests_again_keeps_the_plugin():
-    documents = manifests.install(manifests.load(), manifests.Options(kms={"image": "kms:1"}))
-    there = installed(documents={f"{each['kind']} {each['metadata']['name']}": each for each in documents})
-    assert commands.reapply(facts(installed=there)) == "`safe install --kms FILE | kubectl apply -f -`"

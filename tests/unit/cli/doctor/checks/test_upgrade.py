@@ -6,7 +6,7 @@ import pytest
 
 from raftsafe.cli.doctor.checks.upgrade import upgrade
 from raftsafe.cli.doctor.facts import Node
-from raftsafe.cli.doctor.gathering.upgrade import next_pods
+from raftsafe.cli.doctor.gathering.upgrade import next_pods, roles_losing_reveal
 from raftsafe.kube.budget import Budget
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.levels import Level
@@ -61,3 +61,30 @@ def test_workloads_without_pods_and_pods_without_a_workload_count_until_the_stor
 def test_a_workload_whose_pods_would_be_denied_is_named():
     deployment = {"spec": {"template": template({"env": "other/gift:*"})}}
     assert warnings("deployments", deployment) == ["new pods of Deployment shop/web will be denied"]
+
+
+@pytest.mark.parametrize(
+    ("resource", "verbs", "level", "is_named"),
+    [
+        ("safesecrets/value", ["get"], Level.ALWAYS_CANARY, True),
+        ("safesecrets/value", ["get"], Level.PLANS, False),
+        ("safesecrets/value", ["get", "create"], Level.ALWAYS_CANARY, False),
+        ("*", ["get"], Level.ALWAYS_CANARY, False),
+    ],
+)
+def test_a_role_that_is_meant_to_read_values_and_will_not_is_named(resource, verbs, level, is_named):
+    role = {"metadata": {"namespace": "shop", "name": "ci"}, "rules": [{"resources": [resource], "verbs": verbs}]}
+    api = SimpleNamespace(items=lambda path: [role] if path.endswith("/roles") else [])
+    found = roles_losing_reveal(api, [Node("safe-0", SimpleNamespace(newest_level=level))])
+    (finding,) = upgrade(facts(installed=installed(roles_losing_reveal=found)))
+    assert ("Role shop/ci" in finding.what) == is_named
+
+
+def test_a_template_that_cannot_be_checked_without_jinja_is_named(monkeypatch):
+    def missing(_):
+        raise ModuleNotFoundError("jinja2")
+
+    monkeypatch.setattr("raftsafe.control.injector.templates.find_secrets", missing)
+    rule = '[{"path": "a", "format": "template", "template": "{{ secret(\'db\') }}"}]'
+    (warning,) = warnings("deployments", {"spec": {"template": template({"render": rule})}})
+    assert "Deployment shop/web" in warning and "Jinja2" in warning

@@ -45,8 +45,6 @@ def test_complete_installation_is_healthy(doctor: Any) -> None:
     code, checks, error = doctor()
     (backups,) = checks.pop("backups")
     assert backups["level"] == "warn", "a new store has none, which fails nothing"
-    (reveal,) = checks.pop("reveal")
-    assert reveal["level"] == "warn", "it is off by default"
     (network,) = checks.pop("network")
     assert network["level"] == "skipped", "there is one node"
     ill = [each for every in checks.values() for each in every if each["level"] != "ok"]
@@ -75,7 +73,6 @@ def test_each_problem_in_the_cluster_is_found(doctor: Any, api: ApiServer) -> No
     code, checks, _ = doctor()
     assert code == 1
     bad = {name: every[0] for name, every in checks.items() if every[0]["level"] in ("FAIL", "warn")}
-    del bad["reveal"]  # it is off by default
     assert set(bad) == {"webhook", "install", "restart", "storage", "safesecrets", "sidecars", "clocks", "backups"}
     assert "certificate" in bad["webhook"]["what"] or "signature" in bad["webhook"]["what"]
     assert "safe-delivery" in bad["install"]["what"]

@@ -1,4 +1,4 @@
-"""A workload that safe-control restarts after a change, with the rights that `--restart-workloads` gives."""
+"""A workload that safe-control restarts after a change, with the rights of a default installation."""
 
 from typing import Any
 

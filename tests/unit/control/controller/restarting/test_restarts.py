@@ -1,5 +1,5 @@
 """Workloads that are restarted after a change: with the real client, a real store's admin API, and the rights that an
-installation with `--restart-workloads` gives."""
+installation gives."""
 
 from typing import Any
 

@@ -1,4 +1,5 @@
-# For all namespaces. A RoleBinding to the same role grants the permission in one.
+# Lets safe-control restart the workloads that request it (raftsafe.io/notify: restart), in all namespaces. To withdraw
+# the permission, set `subjects` to an empty list. A RoleBinding to the same role then grants it in one namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
