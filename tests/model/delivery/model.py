@@ -136,13 +136,19 @@ class Sidecar:
         self.subscriber = 0
         self.slow = False
 
+    def takes(self, name: str) -> bool:
+        if self.want:
+            return name in self.want
+        return name.split("/", maxsplit=1)[0] == self.identity[0] or name in self.brought
+
     def connect(self, hub: Hub, store: Store, now: int) -> list:
         self.store = store
+        self.brought = set(self.held)
         self.due = {
             name: record
             for name, record in store.records.items()
             if (one := naive_due(record, self)).not_before_ms is None and one.expires_ms is None
-            if not naive_code(one, self.identity, now) and (not self.want or name in self.want)
+            if not naive_code(one, self.identity, now) and self.takes(name)
         }
         self.protocol = ClientProtocol()
         self.protocol.send(m.Hello((3,), "t", self.pod, "i", ""))

@@ -189,8 +189,8 @@ class Delivery(RuleBasedStateMachine):
             record = naive_due(self.store.get(message.name), sidecar)
             assert naive_code(record, sidecar.identity, self.now) == "", "sent without a right to it"
             assert message.version == record.version, "not the one that it is to have"
-            assert not sidecar.want or message.name in sidecar.want
-        elif isinstance(message, m.Gone) and (not sidecar.want or message.name in sidecar.want):
+            assert sidecar.takes(message.name)
+        elif isinstance(message, m.Gone) and sidecar.takes(message.name):
             record = naive_due(self.store.get(message.name), sidecar)
             assert message.code == naive_code(record, sidecar.identity, self.now)
 
@@ -230,7 +230,7 @@ class Delivery(RuleBasedStateMachine):
         assert sidecar.complete and sidecar.stale == self.hub.stale and not sidecar.batch
         held = dict(sidecar.held)
         for name in NAMES:
-            if sidecar.want and name not in sidecar.want:
+            if not sidecar.takes(name):
                 assert name not in held
                 continue
             record = naive_due(self.store.get(name), sidecar)

@@ -44,6 +44,7 @@ _MISTAKES: Final = (
     ("agent-pre-populate-only", "agent-pre-populate-only is ambiguous"),
     ("$(PASSWORD)", "gets no value from a secret"),
     ("agent-inject-secret-", "cannot be written"),
+    ("raftsafe.io/render", "has no file: the rendered file"),
     ("raftsafe-sidecar", "because the pod declares a container"),
 )
 """A part of the pod, and a part of its denial."""

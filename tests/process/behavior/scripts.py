@@ -13,7 +13,7 @@ from typing import Final
 NAME: Final = "demo/db"
 BACKUP: Final = "BACKUP"
 """Stands for the path of the script's backup. Each store has its own."""
-GRANTS: Final = ("demo/web", "demo/*", "other/job")
+GRANTS: Final = ("demo/web", "demo/*", "demo/job")
 WINDOWS: Final = ("--expires 2099-01-01", "--expires never", "--not-before 2098-01-01", "--not-before 2020-01-01")
 WEIGHTS: Final = {
     "put": 16, "patch": 6, "apply": 5, "rollback": 9, "rollback to": 4, "undo": 2, "promote": 2, "delete": 2,

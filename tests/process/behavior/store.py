@@ -15,7 +15,7 @@ from ..upgrade.api import Client, Refused
 from ..upgrade.cluster import PATIENCE, Cluster
 from .scripts import BACKUP, NAME, Command
 
-PODS: Final = {"web": "demo", "job": "other"}
+PODS: Final = {"web": "demo", "job": "demo"}
 """The namespace of each pod."""
 MARKER: Final = "marker/marker"
 """A secret of all pods. A pod gets changes in order, so once it has a new version of this, it has all earlier changes."""
@@ -68,7 +68,8 @@ class Store(Cluster):
         self._api = Client(self.access())
         self._closing.callback(self._api.close)
         for pod, namespace in PODS.items():
-            self.add_workload(pod, namespace=namespace)
+            # The marker must not count toward a quota of demo, and a pod gets another namespace's secret only by name.
+            self.add_workload(pod, namespace=namespace, settings={"SAFE_RENDER": f"marker.json=json:{MARKER}"})
         self._wait_for_pods()
 
     def begin_script(self) -> None:
@@ -118,12 +119,12 @@ class Store(Cluster):
             f"{pod}:{plain(path)}": plain(content.decode())
             for pod in PODS
             for path, content in sorted(self.files(pod).items())
-            if MARKER not in path
+            if Path(MARKER).name not in path
         }
 
     def _wait_for_pods(self) -> None:
         """Wait until each sidecar has reported the files of all changes so far."""
-        body = {"fields": {"value": base64.b64encode(b"same").decode()}, "grants": [f"{n}/*" for n in PODS.values()]}
+        body = {"fields": {"value": base64.b64encode(b"same").decode()}, "grants": ["demo/*"]}
         version = self._api.call("PUT", f"/v1/secrets/{MARKER}", body)["version"]
 
         def all_have_it() -> bool:

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
-from raftsafe.control.injector import merge, needs, vault
+from raftsafe.control.injector import merge, vault
 from raftsafe.control.injector.annotations import INJECT, PREFIX, PodDenied, list_items
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.kube import kube_paths
@@ -144,12 +144,11 @@ def _from_annotations(template: Document, annotations: Mapping[str, str], namesp
     try:
         translated = vault.translate(annotations, namespace)
         options, _ = merge.merge_options(template, annotations, translated, namespace)
-        options, _ = needs.add_rendered_secrets(options, namespace)
         named = {*options.replace_secrets, *_from_settings(options.environment)}
         named.update(name for rule in options.rules for name in rule.secrets)  # raises for invalid rules
     except PodDenied, KeyError, TypeError, AttributeError:  # nobody validates the template in a custom resource
         return {word for text in texts for word in _WORD.findall(text)}, False
-    return named, options.limits_secrets
+    return named, options.limits_secrets or specs.names_any(annotations)
 
 
 def _from_settings(environment: Mapping[str, str]) -> Iterator[str]:

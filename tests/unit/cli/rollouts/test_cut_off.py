@@ -73,8 +73,8 @@ def test_another_teams_pod_is_waited_for_only_if_it_names_the_secret(safe, api, 
     kept = [each for each in sidecar["env"] if each["name"] != "SAFE_SECRETS"]
     sidecar["env"] = [*kept, {"name": "SAFE_SECRETS", "value": secrets}]
     done = safe("rollout", "status", NAME)
-    assert done.code == code and ("1 more, disconnected, may still run" in done.text) == (code == 0)
-    assert not json.loads(safe("history", NAME, "--pods", "--json").text)["older"]["may_go"]
+    assert done.code == code
+    assert json.loads(safe("history", NAME, "--pods", "--json").text)["older"]["may_go"] == (code == 0)
 
 
 @pytest.mark.parametrize(("version", "code"), [(0, 3), (1, 0)])

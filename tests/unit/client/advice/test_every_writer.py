@@ -21,7 +21,7 @@ from raftsafe.node.canaries.consumers import ConsumerFinder
 
 from ....fakes.cluster import Refusal
 from ....fakes.installation import placed
-from ...cli.in_cluster import api, moved, safe
+from ...cli.in_cluster import api, safe
 from ...cli.node_view import Kubernetes
 
 __all__ = ["api", "safe"]  # fixtures
@@ -175,11 +175,6 @@ CASES = {
         "shpo/web, which does not exist",
         Change(grants=(WEB, "shpo/web")),
         cannot={"safesecret": "safe-control may not list service accounts"},
-    ),
-    "unasked secret": Case(
-        "Deployment shop/front can read shop/db",
-        Change(grants=(WEB, "shop/default")),
-        lambda shop: placed(shop.api.cluster, moved("front")),
     ),
     "inherited expiry": Case("keeps that time, so no pod gets it", prepare=EXPIRED, cannot=CLEARS),
     "inherited start": Case(

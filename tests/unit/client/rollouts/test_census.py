@@ -26,14 +26,16 @@ def live(name="p", machine="m1", created_ms=1, leaving=False):
     [
         ({}, "run", "run"),
         ({}, "init", "init"),
-        ({"SAFE_SECRETS": "a/other, a/b"}, "run", "run"),
-        ({"SAFE_SECRETS": "a/bb"}, "run", ""),
+        ({"SAFE_SECRETS": "a/other, payments/db"}, "run", "run"),
+        ({"SAFE_SECRETS": "payments/dbb"}, "run", ""),
         ({"SAFE_NODES": "safe-delivery.raftsafe-two.svc:8400"}, "run", ""),
         ({"SAFE_NODES": "store.example:8400"}, "run", "run"),
     ],
 )
 def test_requested_mode_follows_the_pod_spec(settings, mode, takes):
-    assert census.requested_mode(machines.workload("p", "m1", mode=mode, **settings), "a/b", "raftsafe") == takes
+    assert (
+        census.requested_mode(machines.workload("p", "m1", mode=mode, **settings), "payments/db", "raftsafe") == takes
+    )
 
 
 @pytest.mark.parametrize(("mode", "takes"), [("sidecar", "run"), ("classic", "run"), ("init", "init")])

@@ -123,8 +123,7 @@ async def test_provisional_value_waits_for_the_list_of_pods():
     assert await world.applier_gets_it()
 
 
-@pytest.mark.parametrize("namespace", ["shop", "other"])
-@pytest.mark.parametrize("want", [(), (NAME,)])
+@pytest.mark.parametrize(("namespace", "want"), [("shop", ()), ("shop", (NAME,)), ("other", (NAME,))])
 def test_stale_node_gives_an_applier_its_secret_only_after_catching_up(namespace, want):
     world = World()
     world.put(grants=("*/applier",), applier=f"{namespace}/applier")
