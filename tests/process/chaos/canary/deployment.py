@@ -120,7 +120,8 @@ class Deployment:
                 self._control_api.stop()
 
     def _install(self) -> None:
-        (role,) = (each for each in manifests.load(manifests.BASE) if each["metadata"]["name"] == RESTART_ROLE)
+        roles = (each for each in manifests.load() if each["kind"] == "ClusterRole")
+        (role,) = (each for each in roles if each["metadata"]["name"] == RESTART_ROLE)
         self._nodes_api.roles[RESTART_ROLE] = role["rules"]
         self._nodes_api.bind(RESTART_ROLE, f"system:serviceaccount:{CONTROL.replace('/', ':')}")
         template = {"metadata": {"annotations": {"raftsafe.io/notify": "restart"}}}

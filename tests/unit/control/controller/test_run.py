@@ -12,7 +12,6 @@ import pytest
 
 from raftsafe.cli.commands.seal import manifest
 from raftsafe.cli.sealing import seal
-from raftsafe.install import manifests
 from raftsafe.model.attributes import KEPT
 
 from .control_process import until
@@ -276,7 +275,6 @@ def test_sidecar_pull_settings_are_applied():
 
 
 def test_a_workload_that_reads_its_secrets_once_is_restarted_after_a_change(working):
-    working.api.cluster.rights += manifests.load(manifests.RESTARTS)
     web = Workload(working.api, working.server)
     web.secret = "shop/read-once"  # other tests change shop/db in this store
     web.pod("reads-once", due=True)

@@ -4,7 +4,6 @@ import pytest
 
 from raftsafe.control.controller.restarting.plan import RESTARTED_AT
 from raftsafe.control.controller.restarting.restarts import Restarts
-from raftsafe.install import manifests
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import in_cluster
 from raftsafe.node.settings import Settings
@@ -28,7 +27,6 @@ def server(make_server):
 @pytest.fixture
 def start_control(api, store):
     """Returns a function that starts a safe-control without any memory. By default, its clock stands still."""
-    api.cluster.rights += manifests.load(manifests.RESTARTS)
     moments = (f"2100-01-01T00:00:{second:02}Z" for second in range(60))
     client = Api(in_cluster(*api.found))
     return lambda clock=lambda: 1000.0: Restarts(client, store, {"shop", "bank"}, lambda: next(moments), clock)
@@ -54,7 +52,7 @@ class Workload:
         self.cluster, self.sidecars = api.cluster, server.node.sidecars
         self.kind, self.name, self.account = kind, name, account
         self.key = ("apps", f"{kind.lower()}s", self.namespace, name)
-        template = {"metadata": {"annotations": {"raftsafe.io/notify": "restart"}}}
+        template = {"metadata": {"annotations": {"raftsafe.io/notify": "restart"}}, "spec": {"containers": []}}
         document = {
             "metadata": {"name": name, "namespace": self.namespace},
             "spec": {"replicas": 2, "template": template},

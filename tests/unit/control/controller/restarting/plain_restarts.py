@@ -6,7 +6,6 @@ import pytest
 
 from raftsafe.control.controller.restarting.plan import RESTARTED_AT
 from raftsafe.control.controller.restarting.restarts import Restarts
-from raftsafe.install import manifests
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import in_cluster
 from raftsafe.node.settings import Settings
@@ -27,7 +26,6 @@ def server(make_server: Any) -> Any:
 
 @pytest.fixture
 def restarts(api: Any, store: Any, clock: ManualClock) -> Restarts:
-    api.cluster.rights += manifests.load(manifests.RESTARTS)
     moments = iter(range(1000))
     return Restarts(Api(in_cluster(*api.found)), store, SERVED, lambda: f"moment-{next(moments)}", clock)
 
@@ -45,7 +43,7 @@ class Workload:
     def __init__(self, api: Any, server: Any, kind: str = "Deployment", namespace: str = "shop") -> None:
         self.cluster, self.sidecars, self.kind, self.namespace = api.cluster, server.node.sidecars, kind, namespace
         self.plural = f"{kind.lower()}s"
-        template = {"metadata": {"annotations": ASKS}}
+        template = {"metadata": {"annotations": ASKS}, "spec": {"containers": []}}
         self.cluster.put(
             "apps",
             self.plural,

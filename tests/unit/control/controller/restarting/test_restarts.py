@@ -269,6 +269,7 @@ def test_workload_that_cannot_be_patched_does_not_block_others(
 
 
 def test_missing_permission_prevents_restarts_and_is_reported_on_the_pod(api, server, store):
+    api.cluster.rights = [each for each in api.cluster.rights if each["metadata"]["name"] != "raftsafe-restart"]
     web = Workload(api, server)
     web.pod("old", due=True)
     client = Api(in_cluster(*api.found))
