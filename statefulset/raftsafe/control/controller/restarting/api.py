@@ -17,6 +17,7 @@ from raftsafe.control.controller.refusals import Pace
 from raftsafe.control.controller.restarting import plan
 from raftsafe.control.controller.restarting.plan import RESTARTED_AT, Metadata, Workload
 from raftsafe.control.controller.trouble import Trouble
+from raftsafe.control.injector import admission, workloads
 from raftsafe.control.injector.patch import INJECTED
 from raftsafe.control.injector.restart import REPLICA_SET, WORKLOADS, owner
 from raftsafe.kube import pod_status
@@ -115,8 +116,15 @@ class Namespace:
     def read(self, workload: Workload) -> MutableDocument | None:
         return self._api.get(self.path(workload))
 
+    def require_admissible(self, workload: Workload, document: Mapping[str, Any]) -> None:
+        """Raise ForbiddenError if the webhook would deny the workload's next pod, so that a restart would lose one."""
+        pod = workloads.predict_pod(workload[0], document, ())
+        if denial := admission.denial(pod, self.name, vault_json=True):  # that setting only admits more
+            raise ForbiddenError(f"its new pods would be denied: {denial}")
+
     def set_restarted_at(self, workload: Workload, document: Mapping[str, Any], moment: str | None) -> bool:
         """Set or remove the template's annotation. Return False if the workload has changed since it was read."""
+        self.require_admissible(workload, document)
         body = {
             "metadata": {"resourceVersion": document["metadata"]["resourceVersion"]},
             "spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: moment}}}},

@@ -104,6 +104,7 @@ class Orders:
         if not _asks_for_restarts(namespace, workload, document):
             return
         if order.replaced_uid:
+            namespace.require_admissible(workload, document)
             if not namespace.delete_if_spare(workload, order.replaced_uid):
                 return
         elif not namespace.set_restarted_at(workload, document, self._now()):

@@ -86,7 +86,7 @@ def test_restart_that_git_reverts_is_not_repeated(web):
     assert web.restarted == "moment-0"
     reverted = {
         "metadata": {"name": "web", "namespace": "shop"},
-        "spec": {"template": {"metadata": {"annotations": ASKS}}},
+        "spec": {"template": {"metadata": {"annotations": ASKS}, "spec": {"containers": []}}},
     }
     web.cluster.put("apps", "deployments", reverted)
     web.run(LONG)

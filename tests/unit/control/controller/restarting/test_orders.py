@@ -42,6 +42,16 @@ def test_order_restarts_a_workload_once_although_safe_control_is_replaced(
     assert queued.restarted is None and api.cluster.denied == []
 
 
+@pytest.mark.parametrize("mode", ["native", "no such mode"])
+def test_workload_is_not_restarted_if_its_next_pod_would_be_denied(api, server, store, leader, start_control, mode):
+    annotations = {"raftsafe.io/inject": "true", "raftsafe.io/notify": "restart", "raftsafe.io/mode": mode}
+    template = {"metadata": {"annotations": annotations}, "spec": {"containers": [{"name": "web", "image": "web"}]}}
+    web = Workload(api, server, "StatefulSet", template=template)
+    leader.plan(web.order())
+    start_control().follow_plans(store.canaries())
+    assert (web.restarted is not None) == (mode == "native")
+
+
 def test_release_since_the_order_counts_as_the_restart(api, server, store, leader, start_control):
     web = Workload(api, server)
     leader.plan(web.order())
