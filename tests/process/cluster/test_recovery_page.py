@@ -153,4 +153,5 @@ def test_the_page_at_night(cluster: DevCluster, tmp_path: Path) -> None:
         shutil.rmtree(cluster.folders.identity)
         follow(lines)
     untried = [chapter for chapter, commands in page.items() if commands]
-    assert untried == ["The KMS key", "Restoring etcd"], "test_kms.py and test_runbooks.py try only these"
+    elsewhere = ["The KMS key", "Restoring etcd", "Restored volumes"]
+    assert untried == elsewhere, "test_kms.py, test_runbooks.py and test_volume_copies.py try only these"

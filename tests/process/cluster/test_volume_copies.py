@@ -68,7 +68,7 @@ class Backup:
 
     def failed_status(self, code: int, words: str) -> str:
         """Wait until `safe status` fails for this reason, and return its error."""
-        status = poll(lambda: self.cluster.safe("status"), accept=lambda result: words in result.err)
+        status = poll(lambda: self.cluster.safe("status"), accept=lambda result: words in result.err, pause=1.0)
         assert status.code == code and words in status.err, status
         return status.err
 
@@ -186,6 +186,8 @@ def test_writes_that_an_unrecognized_copy_has_cost_are_saved_from_their_holder(b
     assert poll(lambda: "safe backup save" in backup.log_of(holder))
     assert f"{holder} {DIVERGED}" in cluster.safe("doctor", "--json").out
 
+    assert poll(lambda: sum(bool(status.volume_faults) for status in cluster.ask(routes.STATUS).values()) == 3)
+    time.sleep(1)  # until they have stored that
     cluster.kill_all()
     cluster.restart(restored, absent)
     cluster.wait_ready([restored, absent])

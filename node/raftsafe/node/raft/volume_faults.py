@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from raftsafe.model import shell
 from raftsafe.model.api.answers_cluster import COPY, DIVERGED, FOREIGN, VolumeFault
 from raftsafe.model.errors import DOCS
 from raftsafe.node.raft.core import Core
@@ -25,7 +26,8 @@ def describe(core: Core, foreign: Iterable[str], namespace: str) -> tuple[Volume
 def _diverged(name: str, namespace: str) -> VolumeFault:
     save = f"`safe backup save {name}.backup --local`, with only {name} in SAFE_SERVER"
     if namespace:
-        save = f"`kubectl -n {namespace} exec {name} -c node -- safe backup save - --local > {name}.backup`"
+        pod = shell.quoted("kubectl", "-n", namespace, "exec", name, "-c", "node")
+        save = f"`{pod} -- safe backup save - --local > {name}.backup`"
     return VolumeFault(
         node=name,
         cause=DIVERGED,
