@@ -91,7 +91,7 @@ def test_with_kubectl(plane, old_safe):
     plane.shell(APPLY)
     assert seen(plane) == CHOSEN | SAFE
 
-    plane.shell("safe install --no-strict-reveal --no-restart-workloads --without quota | kubectl apply -f -")
+    plane.shell("safe install --no-strict-reveal --no-restart-workloads --quota off | kubectl apply -f -")
     plane.shell(APPLY)
     assert seen(plane) == CHOSEN | SAFE | {"strict reveal": "false", "restarts": False, "quota": None}
 

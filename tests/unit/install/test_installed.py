@@ -102,7 +102,7 @@ def test_it_prints_what_was_installed(cluster, install, chosen):
 
 def test_only_the_named_options_change(cluster, install):
     apply(cluster, **copy.deepcopy(CHOSEN))
-    words = "--namespace other --replicas 3 --strict-reveal --backup-keep 9 --monitor-label a=b --without kms"
+    words = "--namespace other --replicas 3 --strict-reveal --backup-keep 9 --monitor-label a=b --kms off"
     changed = {"replicas": 3, "strict_reveal": True, "backup_keep": 9, "kms": None}
     assert install(*words.split()) == printed(**CHOSEN | changed | {"monitor_labels": ("release=stack", "a=b")})
 
@@ -123,7 +123,7 @@ def test_it_keeps_an_enlarged_backup_volume_without_the_class_that_the_cluster_g
 
 def test_backups_end_only_with_their_job(cluster, install, capsys):
     apply(cluster, backup="@daily")
-    assert run(["install", "--without", "backup"]) == 2
+    assert run(["install", "--backup", "off"]) == 2
     assert "kubectl -n raftsafe delete cronjob safe-backup" in capsys.readouterr().err
     cluster.delete(("batch", "cronjobs", "raftsafe", "safe-backup"))
     assert install() == printed()

@@ -45,7 +45,7 @@ PURPOSE: Final = {
     "Deployment": "webhook and controller",
     "CustomResourceDefinition": "secrets that can be committed to Git",
     "MutatingWebhookConfiguration": "injects the sidecar on request; makes updates and drains wait for the quorum",
-    "ValidatingWebhookConfiguration": "warns about workloads whose pods request the sidecar; never denies",
+    "ValidatingWebhookConfiguration": "denies a change of a workload that its pods would be denied for",
     "ValidatingAdmissionPolicyBinding": "enforces it",
     "PersistentVolumeClaim": "storage for backups",
     "CronJob": "takes a backup and verifies it",
@@ -75,11 +75,11 @@ HELP_SECTIONS: Final = {
     "Monitoring": ("--service-monitor", "--monitor-label"),
     "Delivery": ("--restart-workloads", "--vault-json", "--webhook-port"),
     "Security": ("--strict-reveal", "--require-pod-tokens", "--assigned-user", "--kms"),
-    "Changing a store": ("--without",),
     "Output": ("--chart", "--review"),
 }
 _IMAGES: Final = {"image": "node", "control_image": "control", "sidecar_image": "sidecar"}
 """The name of the image that each parameter sets."""
+_OFF: Final = "off"
 _OWN_OBJECTS: Final = {"backup": "cronjob safe-backup", "monitor": "servicemonitor,prometheusrule safe"}
 """The parameters that add objects, which `kubectl apply` would leave in place, and what to delete instead."""
 
@@ -167,8 +167,8 @@ _OWN_OBJECTS: Final = {"backup": "cronjob safe-backup", "monitor": "servicemonit
 @click.option(
     "--quota",
     metavar="LIMITS",
-    help="The default limits of a namespace, for example secrets=500,bytes=64Mi. Default: unlimited. `safe quota set` "
-    "makes exceptions.",
+    help="The default limits of a namespace, for example secrets=500,bytes=64Mi. Default: `off`, for no limit. "
+    "`safe quota set` makes exceptions.",
 )
 @click.option(
     "--strict-reveal/--no-strict-reveal",
@@ -191,13 +191,7 @@ _OWN_OBJECTS: Final = {"backup": "cronjob safe-backup", "monitor": "servicemonit
     "--kms",
     metavar="FILE",
     help="Run this Kubernetes KMS v2 plugin in each node's pod, to encrypt the root key and the CAs. The file is YAML "
-    "with its image and arguments: see docs/kms.md.",
-)
-@click.option(
-    "--without",
-    multiple=True,
-    metavar="OPTION",
-    help="Do not keep this option of the installed store, for example kms. Repeatable.",
+    "with its image and arguments: see docs/kms.md. `off` removes it.",
 )
 @click.option(
     "--chart",
@@ -208,7 +202,7 @@ _OWN_OBJECTS: Final = {"backup": "cronjob safe-backup", "monitor": "servicemonit
 @click.option(
     "--review", is_flag=True, help="List what would be applied, and every permission that it grants, instead of YAML."
 )
-def install(namespace: str | None, without: tuple[str, ...], chart: str | None, review: bool, **typed: Any) -> None:
+def install(namespace: str | None, chart: str | None, review: bool, **typed: Any) -> None:
     """Print the manifests of a raftsafe installation. Nothing is applied.
 
     If your kubeconfig's cluster already has the store, the manifests keep its options, so give only those that change.
@@ -238,12 +232,11 @@ def install(namespace: str | None, without: tuple[str, ...], chart: str | None, 
     store_namespace = global_options.store_namespace(namespace)
     global_options.warn_context_not_applied()
     given = {name: value for name, value in typed.items() if value not in (None, ())}
-    if "kms" in given:
+    given |= _turned_off(given, store_namespace)
+    if given.get("kms"):
         with _as_usage_error():
             given["kms"] = kms_file.read(given["kms"])
     if chart is not None:
-        if without:
-            raise usage("--without cannot be used with --chart", "give Helm the value's default, such as --set quota=")
         if review:
             output.note("warning: --review has no effect with --chart; run it without --chart")
         # A chart always has the default namespace. A --namespace of this command is passed on, so that `_write_chart`
@@ -251,7 +244,7 @@ def install(namespace: str | None, without: tuple[str, ...], chart: str | None, 
         _write_chart(chart, _options(given, namespace or NAMESPACE), given, store_namespace)
         return
     _options({}, store_namespace)  # an invalid namespace must not reach the API server
-    kept = _kept_options(store_namespace, given, _dropped(without, store_namespace))
+    kept = _kept_options(store_namespace, given)
     labels = (*kept.get("monitor_labels", ()), *given.get("monitor_labels", ()))
     options = _options({**kept, **given, "monitor_labels": labels}, store_namespace)
     documents = manifests.install(manifests.load(), options)
@@ -278,24 +271,21 @@ def _option_names() -> dict[str, str]:
     return {str(parameter.name): parameter.opts[0].removeprefix("--") for parameter in install.params}
 
 
-def _dropped(without: Collection[str], namespace: str) -> set[str]:
-    """Return the parameters that --without names. Raises ClientError (usage)."""
-    parameters = {option: name for name, option in _option_names().items() if hasattr(manifests.Options, name)}
-    if not parameters.keys() >= set(without):
-        raise usage("--without needs the name of an option, without its dashes", "for example, --without kms")
-    for option in without:
-        if objects := _OWN_OBJECTS.get(parameters[option]):
-            message = f"--without cannot remove --{option}, because `kubectl apply` deletes no object"
+def _turned_off(given: Mapping[str, Any], namespace: str) -> dict[str, None]:
+    """Return the parameters that `off` returns to their default. Raises ClientError (usage)."""
+    for name, objects in _OWN_OBJECTS.items():
+        if given.get(name) == _OFF:
+            message = f"this command cannot remove --{_option_names()[name]}, because `kubectl apply` deletes no object"
             raise usage(message, f"run `kubectl -n {namespace} delete {objects}`")
-    return {parameters[option] for option in without}
+    return {name: None for name in ("kms", "quota") if given.get(name) == _OFF}
 
 
-def _kept_options(namespace: str, given: Collection[str], dropped: Collection[str]) -> dict[str, Any]:
+def _kept_options(namespace: str, given: Collection[str]) -> dict[str, Any]:
     """Return the installed store's options that this command does not change, and name them. Raises ClientError."""
     context = click.get_current_context().find_root().params["context"]
     found = installed_store.options(context, namespace)
     # Labels add to the store's, whereas every other option replaces the store's value.
-    replaced = {*dropped, *(name for name in given if name != "monitor_labels")}
+    replaced = {name for name in given if name != "monitor_labels"}
     kept = {name: value for name, value in found.items() if name not in replaced}
     if kept:
         output.note(f"note: keeping the options of the installed store: {shell.quoted(*_as_words(kept))}")

@@ -93,7 +93,6 @@ def test_review_gives_each_admission_policy_its_own_purpose(namespace, capsys):
         ["--image", "a b"],
         ["--webhook-port", "443"],
         ["--replace-after", "0"],
-        ["--without", "kmss"],
     ],
 )
 def test_invalid_options_are_usage_errors(arguments, capsys):
