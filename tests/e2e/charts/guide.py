@@ -120,6 +120,7 @@ class Release:
 
     def change(self) -> None:
         self.shell(self.page.change, stdin=NEW_PASSWORD)
+        self.shell(f"safe rollout status {self.namespace.name}/db --wait")
         self.password = NEW_PASSWORD.encode()
         self.require_one_rollout(injected=True)
 
