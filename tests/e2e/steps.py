@@ -103,13 +103,16 @@ def namespace() -> Iterator[Namespace]:
         space.wait("its pods are gone", lambda: not space.kubectl("get", "pods", "-o", "name"), pause=1)
 
 
-def uninstalls_completely(driver: Driver) -> None:
-    """In the order of docs/operating.md, with a SafeSecret and an injected pod that are there until the end."""
+def uninstalls_completely(driver: Driver, *options: str) -> None:
+    """In the order of docs/operating.md, with a SafeSecret and an injected pod that are there until the end.
+
+    `options`: those of the store, other than for its volumes.
+    """
     resource = driver.make(yaml.safe_load(driver.safe("seal", f"{APP}/last", "--for", f"{APP}/web", stdin=b"last")))
     driver.arrives(driver.app_pod("web"), "last", "last")
     driver.remove(resource)
     driver.until(lambda: driver.find(resource) is None, "the SafeSecret is gone")
-    installed = installation(*driver.storage.options)
+    installed = installation(*driver.storage.options, *options)
     for document in installed:
         driver.remove(document)
     driver.until(lambda: left(driver, installed) == [], "nothing of the installation is left")

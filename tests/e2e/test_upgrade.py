@@ -302,4 +302,4 @@ def test_the_doctor_finds_nothing_wrong(driver: Driver) -> None:
 
 def test_uninstall_leaves_nothing(driver: Driver, installer: Installer, release: Release) -> None:
     installer.shell(f"kubectl delete safesecrets --all -A; kubectl delete namespace {release.namespace.name}")
-    uninstalls_completely(driver)
+    uninstalls_completely(driver, "--backup", SCHEDULE)
