@@ -302,4 +302,7 @@ def test_the_doctor_finds_nothing_wrong(driver: Driver) -> None:
 
 def test_uninstall_leaves_nothing(driver: Driver, installer: Installer, release: Release) -> None:
     installer.shell(f"kubectl delete safesecrets --all -A; kubectl delete namespace {release.namespace.name}")
+    # This version has no such policy. The changelog says to delete it.
+    kinds = "validatingadmissionpolicy,validatingadmissionpolicybinding"
+    installer.shell(f"kubectl delete {kinds} raftsafe-control-evictions --ignore-not-found")
     uninstalls_completely(driver, "--backup", SCHEDULE)
