@@ -32,9 +32,10 @@ class Kubernetes:
 
     def add(self, name="web", notify="none", *, verify=False, variable=False, probe=True, kind="StatefulSet",
             namespace="payments", mode="run", ready=True, old=False, version=1, year=1970, unwell="",
-            held="", **receipt):  # fmt: skip
+            held="", secrets="", **receipt):  # fmt: skip
         pod = f"{name}-{len(self.lists['pods'])}"
         env = {"SAFE_TARGET": "/run", "SAFE_NOTIFY": notify, "SAFE_VERIFY": "http" if verify else "none"}
+        env |= {"SAFE_SECRETS": secrets} if secrets else {}
         sidecar = {"name": "safe", "env": [{"name": key, "value": value} for key, value in env.items()]}
         sidecar |= {"restartPolicy": "Always", "startupProbe": {"exec": {}}} if mode == "run" else {}
         metadata = {"name": pod, "uid": pod, "namespace": namespace, "creationTimestamp": f"{year}-01-01T00:00:00Z"}

@@ -117,7 +117,7 @@ def test_editor_cannot_tell_a_right_guess_from_a_wrong_one(safe, server, cluster
 
 def test_pods_of_other_namespaces_are_hidden(safe, server, cluster):
     set_up(safe)
-    cluster.add(notify="", namespace="bank")
+    cluster.add(notify="", namespace="bank", secrets=NAME)
     server.node.authorizer.rights[ADMIN] = {("*", "safesecrets", "payments", "*")}
     said = safe("rotate", NAME, "--now").error
     assert "1 in other namespaces" in said and "bank" not in said
@@ -136,7 +136,7 @@ def test_any_encoded_password_is_found(safe, server, cluster):
 
 def test_events_name_the_pod_and_the_field(safe, server, cluster, api, tls, tmp_path):
     cluster.add(notify="")
-    cluster.add(notify="", namespace="bank")
+    cluster.add(notify="", namespace="bank", secrets=NAME)
     set_up(safe, url=URL, guess=PASSWORD)
     metadata = {"namespace": "payments", "name": "web-0", "labels": {"raftsafe.io/injected": "true"}}
     api.cluster.put("", "pods", {"metadata": metadata, "spec": {}})

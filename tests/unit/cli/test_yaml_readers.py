@@ -24,7 +24,7 @@ SECRET = "kind: Secret\nmetadata: {name: db, namespace: a}\ndata: {user: eA==}\n
 def stderr_of(capsys, monkeypatch):
     def read(reader: str, data: bytes, code: int = 2) -> str:
         Path("file").write_bytes(data)
-        monkeypatch.setenv("KUBECONFIG", "file")
+        monkeypatch.setenv("KUBECONFIG", "file" if reader == "kubeconfig" else "/dev/null")
         assert run(READERS[reader]) == code
         return capsys.readouterr().err
 

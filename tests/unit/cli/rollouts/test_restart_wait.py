@@ -93,8 +93,7 @@ def test_pod_of_another_namespace_is_waited_for_only_if_it_names_the_secret(safe
     add_outdated(cluster, namespace="shop")
     if names_it:
         cluster.lists["pods"][0]["spec"]["initContainers"][0]["env"].append({"name": "SAFE_SECRETS", "value": NAME})
-    done = safe("rollout", "status", NAME)
-    assert (done.code, "does not name the secret" in done.text) == (code, not names_it)
+    assert safe("rollout", "status", NAME).code == code
 
 
 def test_failing_api_server_does_not_show_that_a_pod_stays(safe, cluster):

@@ -64,6 +64,7 @@ def test_only_listed_modules_use_the_private_sealing_key():
     }
     assert users == {
         "node/raftsafe/node/api/apply.py",
+        "node/raftsafe/node/api/declarations.py",
         "node/raftsafe/node/api/restore.py",
         "node/raftsafe/node/app.py",
         "node/raftsafe/node/keys/node_keys.py",
