@@ -10,7 +10,6 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -157,35 +156,26 @@ def test_a_flood_is_held_to_its_share(driver: Driver, pod: str, lab: Client) -> 
     assert f"namespace {APP} is using more than its share" not in audit_log(driver)
 
 
-def fetched(driver: Driver, token: str) -> dict[str, int]:
-    """The versions that a store node sends to the holder of a token, outside the cluster."""
+def answer_to(driver: Driver, token: str) -> m.Message:
+    """The first message that a store node sends to the holder of a token, outside the cluster."""
     context = ssl.create_default_context(cadata=connection(driver, US).ca)
-    protocol, found = ClientProtocol(), {}
+    protocol = ClientProtocol()
     with contextlib.closing(
         TunneledTls(driver.forward(STORE, "safe-0", DELIVERY_PORT), context, TUNNEL_NAME)
     ) as stream:
         stream.sendall(protocol.send(m.Hello(token=token, versions=VERSIONS, pod="laptop", instance="1", agent="e2e")))
         while data := stream.recv(1 << 16):
             for message in protocol.receive_data(data):
-                assert not isinstance(message, m.Refused), message
-                if isinstance(message, m.Secret):
-                    found[message.name] = message.version
-                elif isinstance(message, m.Sync):
-                    return found
-    raise AssertionError("the stream ended before its first set was complete")
+                return message
+    raise AssertionError("the stream ended without a message")
 
 
-def test_a_token_without_a_pod_leaves_a_trace(driver: Driver, pod: str, tmp_path: Path) -> None:
-    version = fetched(driver, driver.login.token_of(TILL, DELIVERY_AUDIENCE))[TILL]
+def test_a_token_without_a_pod_gets_no_secret(driver: Driver, pod: str, tmp_path: Path) -> None:
+    answer = answer_to(driver, driver.login.token_of(TILL, DELIVERY_AUDIENCE))
+    assert isinstance(answer, m.Refused) and answer.code == "token_unbound"
 
-    def unbound() -> list[dict[str, Any]]:
-        lines = (line for line in audit_log(driver).splitlines() if line.startswith('{"event": "delivery.sent"'))
-        return [each for each in map(json.loads, lines) if each["secret"] == TILL and not each["pod_bound"]]
-
-    (line,) = driver.until(unbound, "the delivery is in the audit log")
-    assert (line["serviceaccount"], line["pod"], line["version"]) == ("till", None, version)
     (log := tmp_path / "audit.log").write_text(audit_log(driver))
-    answer = json.loads(driver.safe("audit", "exposure", "--service-account", TILL, "--json", str(log)))
-    current = [each for each in answer["exposures"] if (each["secret"], each["version"]) == (TILL, version)]
-    assert {(each["pod_bound"], bool(each["machine"])) for each in current} == {(True, True), (False, False)}
-    assert TILL in answer["rotate"]
+    report = json.loads(driver.safe("audit", "exposure", "--service-account", TILL, "--json", str(log)))
+    exposures = [each for each in report["exposures"] if each["secret"] == TILL]
+    assert {(each["pod_bound"], bool(each["machine"])) for each in exposures} == {(True, True)}
+    assert TILL in report["rotate"]
