@@ -89,8 +89,9 @@ class Release:
     def prepare(self) -> None:
         self.namespace.put({"other": {"password": b"of another release"}})
         self.set_values(existingSecret="db")
-        said = self.shell(self.page.prepare)
+        self.shell(self.page.prepare)
         require(not NOT_NEEDED.search(self.verify()), "the verification passes before the move")
+        said = self.shell(self.page.prepare)  # only a repeated command is about deleting the Secret
         require(not OF_WORKLOADS.search(said), f"a correct move has a finding: {said}")
         require(f"next: {self.page.upgrade}" in said, f"the guide has another command: {said}")
         require("cannot be deleted yet" in said, f"the Secret may go before the move: {said}")
