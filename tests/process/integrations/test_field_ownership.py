@@ -46,7 +46,7 @@ def charts(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def old_chart(charts):
-    """The chart of the last release, whose images have the tag `old`."""
+    """The chart of the last release, whose images have another tag than ours."""
     try:
         source = builds.unpacked(builds.LAST_RELEASE, charts / "source")
     except builds.Missing as missing:
