@@ -60,8 +60,9 @@ def old_chart(charts):
 def test_helm_upgrades_from_the_last_release_and_rolls_back(cluster, charts, old_chart, major):
     cluster.helm(major, "install", "safe", old_chart, "--set", "replicas=5")
     cluster.keep()
-    for chart, seconds in (("new", TIMEOUT), ("later", LATER_TIMEOUT)):
-        assert "5 nodes" in cluster.helm(major, "upgrade", "safe", charts / chart, "--reset-then-reuse-values")
+    # Helm does not remember the backups, which are an option of the old chart. It does remember their flag.
+    for chart, seconds, *flags in (("new", TIMEOUT, "--set=backup.schedule=@daily"), ("later", LATER_TIMEOUT)):
+        assert "5 nodes" in cluster.helm(major, "upgrade", "safe", charts / chart, "--reset-then-reuse-values", *flags)
         assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({VERSION}, seconds, 4)
         assert cluster.api.get(VALIDATING_HOOKS)["webhooks"][0]["clientConfig"]["caBundle"]
     pinned = ("--reset-then-reuse-values", "--set", "images.node=r.example/node:fix", "--dry-run=server")
