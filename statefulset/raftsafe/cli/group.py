@@ -150,7 +150,9 @@ class LazyGroup(Group):
 
 def extra_of(module: str) -> str:
     """Return the extra in pyproject.toml that installs a module. Only `safe dev` and `safe chaos local` need `dev`."""
-    cli_packages = ("click", "rich", "cryptography", "yaml", "msgspec", "h11", "wsproto", "kubernetes", "urllib3")
+    cli_packages = (
+        "click", "rich", "cryptography", "yaml", "dotenv", "msgspec", "h11", "wsproto", "kubernetes", "urllib3",
+    )  # fmt: skip
     return "cli" if module.partition(".")[0] in cli_packages else "dev"
 
 

@@ -72,7 +72,8 @@ def test_a_command_whose_packages_are_missing_says_what_to_install(monkeypatch):
 
 def test_a_missing_package_of_the_cli_extra_is_blamed_on_that_extra():
     project = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text())["project"]
-    modules = [Requirement(each).name.replace("PyYAML", "yaml") for each in project["optional-dependencies"]["cli"]]
+    packages = [Requirement(each).name for each in project["optional-dependencies"]["cli"]]
+    modules = [package.replace("PyYAML", "yaml").removeprefix("python-") for package in packages]
     assert {group.extra_of(module) for module in modules} == {"cli"}
 
 
