@@ -89,10 +89,10 @@ class Connection:
             return ""
         hint = f"SAFE_TOKEN_FILE is {self.token_file}; it must contain one token for the audience raftsafe-admin"
         try:
-            with reading(hint):  # the limit allows for UTF-32, with four bytes for each character
-                text = saved_text.decode(reader.setting(self.token_file, MAX_TOKEN_BYTES * 5, "the token file")).strip()
-        except saved_text.EncodingError:
-            text = ""
+            with reading(hint):  # the limit allows for white space around the token
+                text = saved_text.decode(reader.setting(self.token_file, MAX_TOKEN_BYTES * 2, "the token file")).strip()
+        except saved_text.EncodingError as error:
+            raise usage(f"the token file {error}", error.hint) from None
         if (
             not text.isascii()
             or not 0 < len(text) <= MAX_TOKEN_BYTES

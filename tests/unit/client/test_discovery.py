@@ -58,10 +58,12 @@ def test_the_token_is_read_at_each_call(files: Path):
     assert found.token() == "renewed"
 
 
-def test_token_file_saved_by_powershell_is_read(files: Path):
-    for encoding in ("utf-16", "utf-8-sig"):
-        (files / "token").write_text("ey.token.y\r\n", encoding)
-        assert find(env(files, "https://a:8500"), UID, files).token() == "ey.token.y"
+def test_a_token_file_must_be_utf_8(files: Path):
+    (files / "token").write_text("ey.token.y\r\n", "utf-8-sig")
+    assert find(env(files, "https://a:8500"), UID, files).token() == "ey.token.y"
+    (files / "token").write_text("ey.token.y\r\n", "utf-16")
+    with pytest.raises(ClientError, match="not UTF-8"):
+        find(env(files, "https://a:8500"), UID, files).token()
 
 
 @pytest.fixture

@@ -75,7 +75,7 @@ def test_paths_begin_at_their_own_file(tmp_path: Path) -> None:
 CONFIG = "clusters:\n- {name: ä, cluster: {server: 'https://x'}}\ncurrent-context: ä\n"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 def test_a_kubeconfig_as_people_save_it(tmp_path: Path, encoding: str, end: str) -> None:
     (tmp_path / "k").write_bytes(CONFIG.replace("\n", end).encode(encoding))
@@ -86,8 +86,8 @@ def test_a_kubeconfig_as_people_save_it(tmp_path: Path, encoding: str, end: str)
 @pytest.mark.parametrize(
     ("data", "cause"),
     [
-        (CONFIG.encode("cp1252"), "not UTF-8 .line 2.: it was saved in another code page"),
-        (CONFIG.encode("utf-16-le"), "UTF-16 without a byte-order mark"),
+        (CONFIG.encode("cp1252"), "not UTF-8 text .line 2."),
+        (CONFIG.encode("utf-16"), "not UTF-8 text .line 1."),
         (b"clusters:\n\t- hunter2", "line 2 is indented with a tab; YAML allows only spaces"),
     ],
 )
@@ -99,7 +99,7 @@ def test_a_kubeconfig_that_cannot_be_read_says_why(tmp_path: Path, data: bytes, 
 
 
 def test_files_that_it_names_may_have_a_mark(tmp_path: Path) -> None:
-    (tmp_path / "token").write_bytes("one".encode("utf-16"))
+    (tmp_path / "token").write_bytes("one".encode("utf-8-sig"))
     (tmp_path / "pem").write_bytes(b"name: M\xfcller\n-----BEGIN")  # as openssl writes beside a certificate
     entry = files.ConfigMapping({"tokenFile": "token", "client-certificate": "pem"}, str(tmp_path / "k"))
     assert entry.file("tokenFile") == b"one" and entry.data("client-certificate").endswith(b"\xfcller\n-----BEGIN")

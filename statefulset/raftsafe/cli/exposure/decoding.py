@@ -1,4 +1,4 @@
-"""Turns the bytes of a log file into text: decompresses it, detects its encoding and normalizes its line ends."""
+"""Turns the bytes of a log file into text: decompresses it, decodes it as UTF-8 and normalizes its line ends."""
 
 import codecs
 import io
@@ -8,6 +8,7 @@ import zlib
 from collections.abc import Iterator
 from typing import Final
 
+from raftsafe.sidecar.settings import saved_text
 from raftsafe.terminal import reader
 
 _GZIP: Final = b"\x1f\x8b"
@@ -27,13 +28,8 @@ _UNSUPPORTED: Final = {
     "Avro": rb"Obj\x01",
 }
 """The first bytes of formats that the user must unpack or export again."""
-_ENCODINGS: Final = {
-    "utf-32": rb"\xff\xfe\0\0|\0\0\xfe\xff",
-    "utf-16": rb"\xff\xfe|\xfe\xff",
-    "utf-16-le": rb"([^\0]\0){4}",
-    "utf-16-be": rb"(\0[^\0]){4}",
-}
-"""The first bytes of text that is not UTF-8, with and without a byte order mark."""
+_WIDE_TEXT: Final = re.compile(rb"\xff\xfe|(\0\0)?\xfe\xff|([^\0]\0){4}|(\0[^\0]){4}")
+"""The first bytes of UTF-16 or UTF-32. Such a log would otherwise seem to have no audit lines."""
 
 
 class LogText:
@@ -51,11 +47,13 @@ class LogText:
         for _ in range(_GZIP_LAYERS):
             if head.startswith(_GZIP):
                 head, pieces = _peek(self._decompress(pieces))
-        if unsupported := _recognize(head, _UNSUPPORTED):
-            raise reader.ReadError(
-                f"{self._description} is a {unsupported} file; unpack it, or export it as JSON or CSV"
-            )
-        characters = codecs.getincrementaldecoder(_recognize(head, _ENCODINGS) or "utf-8-sig")("replace")
+        for kind, pattern in _UNSUPPORTED.items():
+            if re.match(pattern, head):
+                raise reader.ReadError(f"{self._description} is a {kind} file; unpack it, or export it as JSON or CSV")
+        if _WIDE_TEXT.match(head):
+            raise reader.ReadError(f"{self._description} is not UTF-8 text; {saved_text.SAVE_HINT}")
+        # One damaged line must not hide the rest of a log.
+        characters = codecs.getincrementaldecoder("utf-8-sig")("replace")
         decoder = io.IncrementalNewlineDecoder(characters, translate=True)
         for piece in pieces:
             yield decoder.decode(piece)
@@ -92,8 +90,3 @@ def _peek(pieces: Iterator[bytes]) -> tuple[bytes, Iterator[bytes]]:
         if len(head) >= _HEAD_BYTES:
             break
     return head, itertools.chain((head,), pieces)
-
-
-def _recognize(head: bytes, patterns: dict[str, bytes]) -> str | None:
-    """Return the name of the first pattern that matches the start of a file, or None."""
-    return next((name for name, pattern in patterns.items() if re.match(pattern, head)), None)

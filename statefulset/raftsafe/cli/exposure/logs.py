@@ -1,6 +1,6 @@
 """Reads the audit lines of log files and pipes, for both `safe audit exposure` and `safe audit verify`.
 
-A log can have any size, and be in UTF-8 or UTF-16. These sources are understood: text from kubectl logs,
+A log is UTF-8 text of any size. These sources are understood: text from kubectl logs,
 SAFE_AUDIT_FILE, containerd, CRI-O and logcli; and JSON lines, arrays or API responses from Docker, Fluent Bit, Vector,
 Loki, Elasticsearch, Splunk, Datadog, CloudWatch, Cloud Logging and Azure Monitor.
 

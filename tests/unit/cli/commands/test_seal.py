@@ -20,7 +20,7 @@ def test_store_decrypts_a_sealed_manifest(safe, server) -> None:
 def test_seal_with_a_key_file_does_not_contact_the_store(safe, server, tmp_path: Path) -> None:
     key = safe("seal", "--print-key")
     assert key.code == 0 and len(key.text.strip()) == 44
-    (tmp_path / "key").write_bytes(key.text.encode("utf-16"))  # as the > of PowerShell writes it
+    (tmp_path / "key").write_bytes(key.text.encode("utf-8-sig"))
     done = safe("seal", "a/b", "--sealing-key", str(tmp_path / "key"), stdin=b"v", SAFE_SERVER="https://127.0.0.1:1")
     assert done.code == 0, done.error
     assert server.node.sealing.open("a/b", "value", yaml.safe_load(done.text)["spec"]["sealed"]["value"]) == b"v"

@@ -119,7 +119,7 @@ def test_an_export_larger_than_the_buffer_is_read_completely(audit, monkeypatch,
     monkeypatch.setattr(scanner, "_OBJECT_SIZES", (200, 3000))
     monkeypatch.setattr("raftsafe.terminal.reader.CHUNK_BYTES", 777)
     lines = audit_lines(40)
-    assert_read_completely(audit, gzip.compress(EXPORTS[name](lines).encode("utf-16")), lines)
+    assert_read_completely(audit, gzip.compress(EXPORTS[name](lines).encode("utf-8-sig")), lines)
 
 
 @pytest.mark.parametrize("name", EXPORTS)

@@ -180,7 +180,7 @@ def test_a_torn_line_does_not_hide_the_one_after_it():
     assert (found, counts.unreadable) == (decoded([second]), 1)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 def test_encodings_line_ends_and_gzip_layers_give_the_same_text(encoding, end):
     data = end.join(["a", "é", "c"]).encode(encoding)
@@ -196,6 +196,12 @@ def test_truncated_gzip_data_is_read_up_to_the_damage_and_marked():
     assert "".join(LogText(iter([packed]), "it")) == whole
     text = LogText(iter([packed[:-1000]]), "it")
     assert "".join(text).startswith(whole[:-5000]) and text.damaged
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+def test_a_log_in_another_encoding_is_refused_and_not_taken_for_empty(encoding):
+    with pytest.raises(reader.ReadError, match="not UTF-8"):
+        list(LogText(iter([gzip.compress(NOISE.encode(encoding))]), "it"))
 
 
 def test_an_unsupported_format_is_refused_by_name():

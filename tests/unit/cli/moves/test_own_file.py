@@ -29,7 +29,7 @@ def write(path, namespace, has_moved=False):
     return file.path
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_each_release_keeps_its_file_however_the_first_is_saved(shared, encoding):
     assert write(shared, "staging") == shared
     shared.write_text(shared.read_text(), encoding, newline="\r\n")

@@ -359,7 +359,7 @@ async def test_rendered_file_can_have_its_own_mode(memory):
     assert (memory / "x").stat().st_mode & 0o777 == 0o400
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 async def test_a_template_is_read_as_editors_save_it(memory, tmp_path, encoding):
     path = tmp_path / "t.j2"
     path.write_bytes("\u00fc={{ secret('db')|json }}\r\nx\ry\n".encode(encoding))

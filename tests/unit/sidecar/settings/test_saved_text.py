@@ -1,8 +1,6 @@
-"""Files from editors and shells are decoded by their byte order mark, or rejected with the cause."""
+"""Files from editors and shells are decoded as UTF-8, or rejected with the cause."""
 
 import codecs
-import shutil
-import subprocess
 
 import pytest
 
@@ -18,42 +16,25 @@ TEXT = "user=zürich\nsign=€😀\n"
         TEXT.encode("utf-8-sig"),
         TEXT.replace("\n", "\r\n").encode(),
         TEXT.replace("\n", "\r").encode(),
-        codecs.BOM_UTF16_LE + TEXT.encode("utf-16-le"),
-        codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"),
-        codecs.BOM_UTF32_LE + TEXT.encode("utf-32-le"),
-        codecs.BOM_UTF32_BE + TEXT.encode("utf-32-be"),
     ],
 )
-def test_byte_order_mark_selects_the_encoding(data):
+def test_utf_8_is_read_with_any_line_end_and_with_a_mark(data):
     assert saved_text.decode(data) == TEXT
 
 
 @pytest.mark.parametrize(
-    ("data", "cause", "remedy"),
+    ("data", "line"),
     [
-        ("x\nzürich".encode("cp1252"), "not UTF-8 .line 2.: .* another code page", "iconv -f WINDOWS-1252"),
-        ("zürich".encode("cp437"), "another code page", "save it as UTF-8"),
-        ("zürich".encode("utf-16-le"), "UTF-16 without a byte-order mark", "iconv -f UTF-16LE"),
-        ("user".encode("utf-16-be"), "UTF-16 without a byte-order mark", "save it as UTF-8"),
-        (codecs.BOM_UTF16_LE + b"x", "not UTF-16, although its byte-order mark says", "save it as UTF-8"),
-        (codecs.BOM_UTF8 + b"\xfc", "not UTF-8, although its byte-order mark says", "save it as UTF-8"),
+        ("x\nzürich".encode("cp1252"), 2),
+        (codecs.BOM_UTF8 + b"x\n\xfc", 2),
+        *(("user".encode(encoding), 1) for encoding in ("utf-16", "utf-16-le", "utf-16-be", "utf-32")),
     ],
 )
-def test_error_names_the_cause_for_text_without_a_mark(data, cause, remedy):
-    with pytest.raises(saved_text.EncodingError, match=cause) as caught:
-        saved_text.decode(data)
-    assert remedy in caught.value.hint
-
-
-@pytest.mark.skipif(shutil.which("iconv") is None, reason="iconv is not installed")
-@pytest.mark.parametrize("encoding", ["cp1252", "utf-16-le"])
-def test_suggested_conversion_makes_the_file_readable(encoding, tmp_path):
-    (tmp_path / "FILE").write_bytes("zürich\n".encode(encoding))
+def test_any_other_encoding_gets_one_message(data, line):
     with pytest.raises(saved_text.EncodingError) as caught:
-        saved_text.decode((tmp_path / "FILE").read_bytes())
-    command = caught.value.hint.rpartition(": ")[2].split()
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, timeout=60, check=True)
-    assert saved_text.decode(done.stdout) == "zürich\n"
+        saved_text.decode(data)
+    assert str(caught.value) == f"is not UTF-8 text (line {line})"
+    assert "iconv" in caught.value.hint and caught.value.__context__ is None
 
 
 def test_a_carriage_return_within_a_line_stays():
