@@ -9,7 +9,7 @@ may be a secret value. tests/unit/terminal/test_reader.py keeps other ways to re
 
 These are the limits:
 
-- A .env or JSON file of fields: 8 MiB.
+- A .env file: 2 MiB. A JSON file of fields: 8 MiB.
 - A file of `safe apply` or `safe doctor -f`: 64 MiB. The former can have 1,000,000 keys and values, and no YAML alias.
 - One apply: 100,000 secrets, and 128 MiB of base64.
 - A backup from a pipe, which is copied to TMPDIR: 2 GiB.

@@ -1,257 +1,205 @@
-r"""Parses .env files. The format has no specification, so the reference is dash, python-dotenv and Node's dotenv.
+"""Reads the fields of a .env file with python-dotenv's parser.
 
-Input that all three read alike is accepted. Where they differ, a value that fills one line is read as below, with
-a warning, if no comment follows it. Anything else is refused, because a guess could change a value.
+The format has no specification, so a line is refused if the common readers disagree on it. The environment is never
+read: `${NAME}` is the value of an earlier line, or an error.
 
-    "a\nb", also \r and \t       a newline, a carriage return or a tab in place of the escape
-    "pa\$s", also \" and \\      the character without the backslash
-    'a\\b', '${NAME}'            as written
-    a&b, also with ; | < > ( )   as written, without quotes; likewise a leading ~
-
-No variable is substituted. No message quotes a line, name or value, because any of them may be a secret in the wrong
-place.
+No message quotes a line, name or value, because any of them may be a secret in the wrong place.
 """
 
+import io
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
+
+lazy from dotenv.parser import Binding, parse_stream
 
 from raftsafe.cli.arguments import FIELD_NAME_RULE
 from raftsafe.cli.input import files
-from raftsafe.client.errors import ClientError, usage
+from raftsafe.client.errors import usage
 from raftsafe.sidecar.settings import saved_text
-from raftsafe.terminal import output, structure
+from raftsafe.sidecar.wire import names
+from raftsafe.terminal import output
 
-MAX_ASSIGNMENTS: Final = 10_000
-_MAX_ERRORS: Final = 64
-_NAME: Final = r"(?:export[^\S\n]+)?(?P<name>[A-Za-z0-9._-]++)="
-_QUOTED: Final = r"""'[^']*+'|"(?>[^"\\]++|\\.)*+\""""
-_BLANK: Final = re.compile(r"(?>[ \t\r\n]++|#[^\n]*+)*+")
-_ASSIGNMENT: Final = re.compile(
-    rf"{_NAME}(?P<value>{_QUOTED}|(?!['\"])[^ \t\r\n]*+)(?P<comment>[ \t]++#[^\r\n]*+)?[ \t\r]*+(?:\n|\Z)", re.S
-)
-_EXPANDED: Final = r"\$[A-Za-z0-9_{(@*#?$!-]"
-"""Matches a `$` that a shell would expand. Any other `$` is literal."""
-_UNESCAPED: Final = r"(?<!\\)(?>\\\\)*+"
-"""Matches before a character that no backslash escapes."""
-_ESCAPES: Final = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$"}
-_DIFFERENCES: Final = {
-    "": (
-        (re.compile(rf"""['"\\#`]|{_EXPANDED}|\A\s|\s\Z"""), "a character that needs quotes"),
-        (
-            re.compile(r"[;&|<>()]|(?:\A|:)~[\w.-]*+(?:[/:]|\Z)"),
-            "one of ; & | < > ( ) ~ without quotes, kept as text (a shell interprets it)",
-        ),
-    ),
-    "'": (
-        (re.compile(r"\\\\|\\\Z"), "a backslash in single quotes, kept as text (python-dotenv reads an escape)"),
-        (
-            re.compile(r"\A(?>.*?\$\{).*\}", re.S),
-            "${...} in single quotes, kept as text (python-dotenv substitutes a variable)",
-        ),
-        (re.compile("\r"), "a carriage return, which is kept (dotenv libraries read a line feed)"),
-    ),
-    '"': (
-        (re.compile(r'\\["\\$]'), 'one of \\$ \\" \\\\ in double quotes, stored without the backslash (Node keeps it)'),
-        (
-            re.compile(rf"{_UNESCAPED}\\[nrt]"),
-            "one of \\n \\r \\t in double quotes, stored as that character (a shell keeps the text)",
-        ),
-        (re.compile(rf"`|{_UNESCAPED}(?:\\['abfv\n]|{_EXPANDED})"), "a substitution or an escape"),
-        (re.compile("\r"), "a carriage return, which is kept (dotenv libraries read a line feed)"),
-    ),
+MAX_BYTES: Final = 2 * names.MAX_SECRET_BYTES
+"""The parser needs about 150 bytes of memory for each character of a quoted value."""
+MAX_STATEMENTS: Final = 10_000
+
+_OWN_FILE: Final = "or give the value with --from-file"
+_AS_TEXT: Final = f"write the value itself in single quotes, without escapes, {_OWN_FILE}"
+_ONE_ASSIGNMENT: Final = f"write NAME=VALUE; put quotes around a value of several lines, {_OWN_FILE}"
+_DISPUTED: Final = {
+    "": {"#": "a # without quotes", r"\A`.*`\Z": "backticks around its value", r"\\\$": "a backslash before $"},
+    "'": {r"\\[\\']": "a backslash before a backslash or a quote"},
+    '"': {r"""\\[\\'"$abftv]""": "an escape other than \\n and \\r"},
 }
-"""For each kind of quote around a value: patterns on which the three parsers differ, with their warnings."""
-_TOLERATED: Final = {
-    "": re.compile(r"""[^\s'"\\$#`]*+"""),
-    "'": re.compile(r"[^\n]*+"),
-    '"': re.compile(r'(?>[^\\$`\n]++|\\[nrt"\\$])*+'),
-}
-"""For each kind of quote: values that are accepted although the parsers differ, if no comment follows."""
-_CHARACTER_NAMES: Final = {" ": "a space", "\t": "a tab", "'": "a quote", '"': "a quote", "\\": "a backslash"}
-_UNRESOLVED: Final = {
-    rf"`|{_EXPANDED}": "replace any variable or command with its result",
-    r"\\": "replace any escape, such as the \\n that SOPS writes for a line break, with its character",
-    "['\"]": "remove any quotes that are not part of it",
-}
-"""What another program may interpret in a value, and quoting would store as text, with what to do about it."""
-_OWN_FILE_HINT: Final = "or put the value in its own file (--from-file)"
+"""For each kind of quote: what the common readers read differently, and its description."""
+_REFERENCE: Final = re.compile(r"\$\{(?:([\w.-]++)\})?")
+"""Matches `${NAME}`, or only the start of another form, such as `${NAME:-default}`."""
+_BARE_REFERENCE: Final = re.compile(r"\$([A-Za-z_]\w*+)")
+_SHELL_PLACEHOLDER: Final = re.compile(r"(?<![\w$])\$(?:[A-Z][A-Z0-9_]{2,}+(?![\w$])|\([A-Za-z][^()]*+\))")
+"""Matches `$NAME` and `$(command)`, but not the `$` inside a password or between the parts of a hash."""
+_BASE64_RUN: Final = re.compile(r"[A-Za-z0-9+/_-]*")
+_BASE64_WIDTHS: Final = (64, 76)
+"""The columns at which openssl and base64 wrap their output."""
+_BEFORE_ONE_PAD: Final = "AEIMQUYcgkosw048"
+"""The only base64 digits that can precede a single `=`."""
 
 
-def parse(data: bytes) -> tuple[list[tuple[str, bytes]], list[str]]:
-    """Return the fields and the warnings of a .env file. Raises ClientError (usage), naming the line.
+class _LineError(Exception):
+    """A line is refused. The message continues a sentence that starts with the line's number."""
 
-    A *cause* is the text of a warning. Each is reported once, with the numbers of the lines that have it. `NAME=`
-    without a value gives a `Blank`, which causes a warning if it replaces a stored value.
-    """
+    def __init__(self, cause: str, hint: str) -> None:
+        super().__init__(cause)
+        self.hint = hint
+
+
+def parse(data: bytes) -> list[tuple[str, bytes]]:
+    """Return the fields of a .env file. Raises ClientError, which names each refused line."""
+    values: dict[str, str] = {}
+    errors: dict[int, _LineError] = {}
+    previous = ""
+    size = 0
+    for binding in _assignments(_text_of(data)):
+        try:
+            name, value = _field(binding, previous, values)
+        except _LineError as error:
+            errors[_line_number(binding)] = error
+            name, value = binding.key or "", ""  # a reference to this line is no further mistake
+        values[name] = value
+        previous = binding.value or ""
+        size += len(value)
+        _check_size(size)
+    if errors:
+        (number, first), *others = errors.items()
+        more = f"; also correct line {output.few([str(line) for line, _ in others], 20)}" if others else ""
+        raise usage(f"line {number} of the .env file {first}", first.hint + more)
+    if not values:
+        raise usage("the .env file has no line NAME=VALUE", "comments and empty lines are ignored")
+    return [(name, value.encode()) for name, value in values.items()]
+
+
+def _text_of(data: bytes) -> str:
+    """Decode the file. Raises ClientError (usage), also if it is in another format."""
     text = files.decode_text(data, "the .env file")
     if re.match(r"\s*\{", text):
         raise usage("the .env file is JSON", "use --from-json")
     if re.search(r"^sops_mac=", text, re.M):
         hint = "sops decrypt FILE | safe put NAMESPACE/NAME --from-env-file -"
         raise usage("the .env file is encrypted by SOPS", hint)
-    fields: dict[str, bytes] = {}
-    lines_by_cause: dict[str, list[str]] = {}
-    # `start` is where the latest assignment begins, `line_number` is its line, and `position` is where it ends.
-    start = 0
-    position = 0
-    line_number = 1
-    for _ in range(MAX_ASSIGNMENTS + 1):
-        # Skip what precedes the next assignment, and count the lines on the way.
-        blank = _BLANK.match(text, position)
-        assert blank is not None
-        line_number += text.count("\n", start, blank.end())
-        start = blank.end()
-        if start == len(text):
-            break
-        assignment = _ASSIGNMENT.match(text, start)
-        parsed = (
-            None if assignment is None else _parse_value(assignment["value"], commented=bool(assignment["comment"]))
-        )
-        if assignment is None or parsed is None:
-            raise _error_for_all(dict(_errors_from(text, start, line_number)))
-        # `parsed` is the unquoted value and its causes for warnings.
-        for cause in (*parsed[1], *_name_warnings(assignment["name"], repeated=assignment["name"] in fields)):
-            lines_by_cause.setdefault(cause, []).append(str(line_number))
-        fields[assignment["name"]] = parsed[0].encode() if assignment["value"] else files.Blank()
-        position = assignment.end()
-    else:
-        raise usage(f"the .env file has more than {MAX_ASSIGNMENTS} assignments", "split it into several secrets")
-    if not fields:
-        raise usage("the .env file has no line NAME=VALUE", "comments and empty lines are ignored")
-    notes = [f"line {output.few(lines, 5)} of the .env file has {cause}" for cause, lines in lines_by_cause.items()]
-    return list(fields.items()), notes
+    return text
 
 
-def _errors_from(text: str, start: int, line_number: int) -> Iterator[tuple[int, ClientError]]:
-    """Yield the line and the error of each refused assignment from `start` on, so that one edit can correct all."""
-    errors = 0
-    for _ in range(MAX_ASSIGNMENTS):
-        assignment = _ASSIGNMENT.match(text, start)
-        line_end = text.find("\n", start) + 1 or len(text)
-        if assignment is None or _parse_value(assignment["value"], commented=bool(assignment["comment"])) is None:
-            line = structure.line_of(text[start:line_end], 0).rstrip(" \t\r")
-            yield line_number, _assignment_error(line_number, line, assignment)
-            errors += 1
-            has_open_quote = assignment is None and _opens_quote(line.partition("=")[2].lstrip())
-            if has_open_quote or errors == _MAX_ERRORS:  # after an open quote, the next lines may be part of a value
-                return
-        blank = _BLANK.match(text, line_end if assignment is None else assignment.end())
-        assert blank is not None
-        line_number += text.count("\n", start, blank.end())
-        start = blank.end()
-        if start == len(text):
-            return
+def _assignments(text: str) -> Iterator[Binding]:
+    """Yield each statement that is not a comment, also if it cannot be parsed. Raises ClientError (usage)."""
+    # With newline=None, a carriage return ends a line, as in a file that python-dotenv opens itself.
+    for count, binding in enumerate(parse_stream(io.StringIO(text, newline=None)), start=1):
+        if count > MAX_STATEMENTS:
+            raise usage(f"the .env file has more than {MAX_STATEMENTS} lines", "is it the right file?")
+        if binding.error or binding.key is not None:
+            yield binding
 
 
-def _opens_quote(value: str) -> bool:
-    """Return whether the first line of a value starts with a quote, and leaves it open."""
-    return value[:1] in ("'", '"') and value.count(value[0]) % 2 == 1
+def _line_number(binding: Binding) -> int:
+    """Return the line on which a statement starts. The parser counts the empty lines before it as its part."""
+    text = binding.original.string
+    return binding.original.line + text.count("\n", 0, len(text) - len(text.lstrip()))
 
 
-def _error_for_all(errors: dict[int, ClientError]) -> ClientError:
-    """Return the first line's error. If there are more, its hint has the remedy for each line."""
-    first = next(iter(errors.values()))
-    if len(errors) == 1:
-        return first
-    lines_by_hint: dict[str, list[str]] = {}
-    for number, error in errors.items():
-        lines_by_hint.setdefault(error.hint, []).append(str(number))
-    remedies = [f"line {', '.join(lines)}: {hint}" for hint, lines in lines_by_hint.items()]
-    others = output.counted(len(errors) - 1, "later line is", "later lines are")
-    return usage(f"{first.message}; {others} refused too", "; ".join(remedies))
+def _field(binding: Binding, previous: str, earlier: Mapping[str, str]) -> tuple[str, str]:
+    """Return the name and value of an assignment. `previous` is the value before it. Raises _LineError."""
+    if binding.key is None:
+        hint = f"write NAME=VALUE; a quoted value ends at its closing quote, so use the other kind of quote {_OWN_FILE}"
+        raise _LineError("is not a valid assignment", hint)
+    if binding.value is None:
+        raise _LineError("has no =", _ONE_ASSIGNMENT)
+
+    written = binding.original.string.partition("=")[2].strip()
+    quote = written[0] if written.startswith(("'", '"')) else ""
+    if not quote and _ends_wrapped_key(previous, binding.key, binding.value):
+        hint = f'join the lines of the key, {_OWN_FILE}; if this line is an assignment, quote its value, as in NAME=""'
+        raise _LineError("looks like the end of a base64 key that is wrapped", hint)
+    if not names.is_field(binding.key):
+        cause = saved_text.hidden(binding.key) or "a character that a field name cannot contain"
+        raise _LineError(f"has {cause} in its name", f"{FIELD_NAME_RULE}; quote a value of several lines")
+
+    # The parser has removed the escapes of a quoted value, so look for them in the text up to the closing quote.
+    _check_spelling(_inside_quotes(written) if quote else binding.value, quote)
+    value = _expanded(binding.value, quote, earlier)
+    if earlier.get(binding.key, value) != value:
+        raise _LineError("gives another value to the name of an earlier line", "remove one of the two lines")
+    return binding.key, value
 
 
-def _parse_value(written: str, *, commented: bool) -> tuple[str, list[str]] | None:
-    """Unquote a value, and return it with the causes for warnings. Return None if it is too ambiguous to accept.
+def _inside_quotes(written: str) -> str:
+    """Return the text between the opening quote and the next quote of its kind.
 
-    `commented` means that a comment follows the value on its line. Then no difference between the parsers is tolerated.
+    If that one is escaped, it is included, so that the escape is found.
     """
-    quote = written[0] if written[:1] in ("'", '"') else ""
-    text = written[1:-1] if quote else written
-    causes = [cause for pattern, cause in _DIFFERENCES[quote] if pattern.search(text)]
-    if causes and (commented or not _TOLERATED[quote].fullmatch(text)):
-        return None
-    if quote == '"' and causes:
-        text = re.sub(r"\\(.)", lambda escape: _ESCAPES[escape[1]], text)
-    if not quote and (character := saved_text.doubtful(text)):  # an invisible character, or typographic quotes
-        causes.append(f"{character} at the start or end of its value, which is part of the value")
-    return text, causes
+    inside, quote, _ = written[1:].partition(written[0])
+    return inside + quote if inside.endswith("\\") else inside
 
 
-def _name_warnings(name: str, *, repeated: bool) -> list[str]:
-    """Return the causes for warnings about a variable's name."""
-    causes = ["a name that an earlier line also has; the last value is used"] if repeated else []
-    return causes if name.isidentifier() else [*causes, "a name that dotenv libraries accept and a shell does not"]
+def _check_spelling(written: str, quote: str) -> None:
+    """Raise _LineError if readers disagree on a value that is written like this, or if it has a pasted character."""
+    for pattern, what in _DISPUTED[quote].items():
+        if re.search(pattern, written):
+            raise _LineError(f"has {what}, which the readers of .env files treat differently", _AS_TEXT)
+    if not quote and (character := saved_text.doubtful(written)):
+        raise _LineError(f"has {character} at an end of its value", "remove it, or quote the value to keep it")
 
 
-def _assignment_error(number: int, line: str, assignment: re.Match[str] | None) -> ClientError:
-    """Return the error that explains why an assignment is refused.
-
-    `line` is its first line. `assignment` is its match if only the value is at fault, and otherwise None.
-    """
-    where = f"line {number} of the .env file"
-    name, _, value = line.partition("=")
-    if (
-        assignment is not None
-        and assignment["comment"]
-        and _parse_value(assignment["value"], commented=False) is not None
-    ):
-        what = "a comment after a value, which parsers treat differently"
-        return usage(f"{where} has {what}", f"put the comment on its own line, {_OWN_FILE_HINT}")
-    for part, what in ((name, "name"), (value, "value")):
-        if part[:1] not in ("'", '"') and (character := saved_text.hidden(part) or saved_text.doubtful(part)):
-            hint = "remove the invisible character or typographic quotes, or quote the value to keep them"
-            return usage(f"{where} has {character} in its {what}", hint)
-    if "=" not in line:
-        return usage(f"{where} has no =", "write NAME=VALUE; quote a value that has several lines")
-    if name != name.rstrip() or value != value.lstrip():
-        return usage(f"{where} has a space next to its =", _spacing_hint(name.rstrip(), value.lstrip()))
-    if not re.match(_NAME, line):
-        what = "characters that a field name cannot contain" if name.isascii() else "letters other than A to Z"
-        return usage(f"{where} has a name with {what}", f"rename it there; {FIELD_NAME_RULE}")
-    return _value_error(where, value, assignment)
+def _ends_wrapped_key(previous: str, name: str, value: str) -> bool:
+    """Return whether an assignment is the last line of base64 text, whose padding the parser took for its `=`."""
+    if value:
+        return not value.strip("=")
+    # An empty value is common, so the name must complete the base64 text at the end of the previous value.
+    run = _BASE64_RUN.match(previous[::-1])
+    start = run[0] if run else ""
+    length = len(start) + len(name)
+    if length < 32 or length % 4 != 3:
+        return False
+    is_full_line = len(start) in _BASE64_WIDTHS and _has_both_cases(start)
+    if _has_both_cases(name):
+        return is_full_line or name[-1] in _BEFORE_ONE_PAD
+    return is_full_line and name[-1] in _BEFORE_ONE_PAD and "_" not in name
 
 
-def _spacing_hint(name: str, value: str) -> str:
-    """Return the hint for spaces around the `=`, with the remedy for whatever would be refused without them."""
-    hint = "remove the spaces around the =, or quote a value that starts with one"
-    if value.startswith("#") or _opens_quote(value):  # a comment, or a value that continues on the next line
-        return hint
-    remedies = [error.hint for _, error in _errors_from(f"{name}={value}", 0, 1)]
-    return "; then ".join([hint, *remedies])
+def _has_both_cases(text: str) -> bool:
+    return text not in (text.lower(), text.upper())
 
 
-def _value_error(where: str, value: str, assignment: re.Match[str] | None) -> ClientError:
-    """Return the error for an assignment whose name is valid, and whose value is ambiguous or not closed.
+def _expanded(value: str, quote: str, earlier: Mapping[str, str]) -> str:
+    """Replace each `${NAME}` with an earlier value. Raises _LineError for any other variable, and ClientError."""
+    if quote != "'" and _has_shell_variable(value, earlier):
+        hint = f"write its result, or ${{NAME}} for the value of an earlier line; if it is text, {_AS_TEXT}"
+        raise _LineError("has a $NAME or $(COMMAND), which only some readers replace", hint)
+    last_brace = value.rfind("}")
+    size = len(value)
 
-    `where` names the line, and `value` is the text after its `=`. `assignment` is None if the line could not be
-    matched.
-    """
-    if value[:1] not in ("'", '"'):
-        value = re.sub(r"[ \t]#.*", "", value).rstrip()
-        special = re.search(rf"""[\s'"\\#`]|{_EXPANDED}""", value) or re.search(r"\$", value)
-        what = (
-            "a special character"
-            if special is None
-            else _CHARACTER_NAMES.get(special[0]) or f"a {output.printable(special[0][0])}"
-        )
-        return usage(f"{where} has {what} in it without quotes, which parsers treat differently", _quoting_hint(value))
-    if assignment is None and value[0] not in value[1:]:
-        return usage(f"{where} has a quote that is not closed at the end of a line", f"close it, {_OWN_FILE_HINT}")
-    inside = value[1:].removesuffix(value[0]) if assignment is None else assignment["value"][1:-1]
-    return usage(f"{where} has a quoted value that parsers treat differently", _quoting_hint(inside))
+    def replacement(reference: re.Match[str]) -> str:
+        nonlocal size
+        if reference.start() > last_brace:
+            return reference[0]  # every reader keeps a `${` that is not closed
+        if quote == "'":
+            hint = f"use double quotes for the value of an earlier line, {_OWN_FILE} if it is text"
+            raise _LineError("has ${...} in single quotes, which only some readers replace", hint)
+        if reference[1] not in earlier:
+            hint = f"only ${{NAME}} from an earlier line is replaced; write the value in its place, {_OWN_FILE}"
+            raise _LineError("has a ${...} that is not filled in", hint)
+        size += len(earlier[reference[1]])
+        _check_size(size)
+        return earlier[reference[1]]
 
-
-def _quoting_hint(value: str) -> str:
-    """Return a hint on how to write this value so that it is accepted, and is stored as it was meant."""
-    steps = " and ".join(step for pattern, step in _UNRESOLVED.items() if re.search(pattern, value))
-    return f"nothing is expanded, so {steps}; then {_literal_form(value)}" if steps else _literal_form(value)
+    return _REFERENCE.sub(replacement, value)
 
 
-def _literal_form(value: str) -> str:
-    if _parse_value(f"'{value}'", commented=False) is not None and "'" not in value:
-        return "put the value in single quotes"
-    if "`" in value or "\n" in value:
-        return "put the value in its own file (--from-file)"
-    return 'put the value in double quotes, with a backslash before each \\, " and $'
+def _has_shell_variable(value: str, earlier: Mapping[str, str]) -> bool:
+    """Return whether the value has a variable without braces, or a command, as opposed to a `$` that is text."""
+    refers_to_line = any(reference[1] in earlier for reference in _BARE_REFERENCE.finditer(value))
+    return refers_to_line or _SHELL_PLACEHOLDER.search(value) is not None
+
+
+def _check_size(characters: int) -> None:
+    """Raise ClientError if the values have outgrown a secret, as a few lines of references can make them."""
+    if characters > files.MAX_VALUES_BYTES:
+        raise files.too_large(f"the values exceed {files.MAX_VALUES_BYTES} bytes in total")

@@ -2,9 +2,9 @@
 
 A value is never an argument. No message quotes a value or a file name, which may be a value in the wrong place.
 
-An empty value needs no --allow-empty if a file states it, as `""` or as the .env line `NAME=`. --from-json stores
+An empty value in a .env or JSON file is sent, and the store refuses it if it would replace a value. --from-json stores
 numbers and booleans as written, and rejects lists, objects and null. --from-dir skips dotfiles, desktop.ini and
-Thumbs.db. A text file must be UTF-8 or have a byte-order mark, because guessing the encoding could change a password.
+Thumbs.db. A text file must be UTF-8, because guessing the encoding could change a password.
 """
 
 import dataclasses
@@ -174,8 +174,8 @@ class FieldValues:
         """The size of each field, including those that the store will generate."""
         self.summary = describe_sizes(values)
         """The sizes of the values, for the user."""
-        self.blank = () if sources.allow_empty else _blank_fields(values)
-        """The fields written as `NAME=` in a .env file. A variable may be unset: see cli/advice/emptied_fields.py."""
+        self.blank = () if sources.allow_empty else tuple(field for field, value in values.items() if not value)
+        """The empty fields of a .env or JSON file. A variable may be unset: see cli/advice/emptied_fields.py."""
         self.values_to_show = (
             {field: value.decode() for field, value in self.generated.items()} if sources.show_generated else {}
         )
@@ -218,11 +218,6 @@ def _require_values(data: Mapping[str, bytes], *, exempt: set[str]) -> None:
             _refuse_empty(field)
 
 
-def _blank_fields(data: Mapping[str, bytes]) -> tuple[str, ...]:
-    """Return the fields that a .env file names without a value, as `NAME=`."""
-    return tuple(field for field, value in data.items() if isinstance(value, files.Blank))
-
-
 def _generate_values(generate: Sequence[tuple[str, str]], in_store: bool, show: bool) -> list[tuple[str, bytes]]:
     """Return a random value for each (field, pattern). Raises ClientError.
 
@@ -249,11 +244,11 @@ ParsedFields = tuple[list[tuple[str, bytes]], list[str]]
 
 
 def _from_env(path: Path) -> ParsedFields:
-    return env_file.parse(files.read(path, "the .env file", files.MAX_FIELDS_FILE_BYTES))
+    return env_file.parse(files.read(path, "the .env file", env_file.MAX_BYTES)), []
 
 
 def _from_json(path: Path) -> ParsedFields:
-    return json_file.parse(files.read(path, "the JSON", files.MAX_FIELDS_FILE_BYTES))
+    return json_file.parse(files.read(path, "the JSON", files.MAX_FIELDS_FILE_BYTES)), []
 
 
 def _merge_sources(

@@ -18,7 +18,7 @@ lazy from raftsafe.terminal import structure
 
 MAX_VALUES_BYTES: Final = names.MAX_SECRET_BYTES
 MAX_FIELDS_FILE_BYTES: Final = 8 << 20
-"""The limit for a .env or JSON file. Escapes, UTF-32 and comments make it larger than its values."""
+"""The limit for a JSON file. Escapes make it larger than its values."""
 MAX_KEY_FILE_BYTES: Final = 64 << 10
 """The limit for a file with one key and comments."""
 SKIPPED_FILES_REASON: Final = (
@@ -27,12 +27,6 @@ SKIPPED_FILES_REASON: Final = (
 )
 _WINDOWS_SYSTEM_FILES: Final = ("desktop.ini", "thumbs.db")
 _PATH_HINT: Final = "--file, --from-file and similar options take the path of a file; pass a value on standard input"
-
-
-class Blank(bytes):
-    """The empty value of `NAME=` in a .env file, as opposed to `NAME=""`."""
-
-    __slots__ = ()
 
 
 def gather(
@@ -107,9 +101,7 @@ def read_key_text(path: Path, what: str, option: str) -> str:
 
 
 def decode_text(data: bytes, what: str) -> str:
-    """Decode a text file in whichever encoding it was saved (sidecar/settings/saved_text.py). Raises ClientError
-    (usage).
-    """
+    """Decode a text file, which must be UTF-8. Raises ClientError (usage)."""
     try:
         return structure.text_of(data)
     except saved_text.EncodingError as error:

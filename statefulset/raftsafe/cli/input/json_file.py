@@ -18,23 +18,15 @@ Members = tuple[tuple[str, Any], ...]
 """A JSON object as (name, value) pairs, so that a duplicate name can be detected."""
 
 
-def parse(data: bytes) -> tuple[list[tuple[str, bytes]], list[str]]:
-    """Return the fields and the warnings. A number or a boolean is stored as it is written. Raises ClientError
-    (usage).
-    """
+def parse(data: bytes) -> list[tuple[str, bytes]]:
+    """Return the fields. A number or a boolean is stored as it is written. Raises ClientError (usage)."""
     members = _parse_object(files.decode_text(data, "the JSON"))
     if stored := _fields_of_secret(dict(members)):
-        return stored, []
+        return stored
     members = _unwrap_vault_response(members)
     if not members:
         raise usage("the JSON object is empty", _EXAMPLE_HINT)
-    fields = [(name, _to_bytes(number, value)) for number, (name, value) in enumerate(members, start=1)]
-    hint = "for a SOPS .env file, use: sops decrypt FILE | safe put NAMESPACE/NAME --from-env-file -"
-    return fields, [
-        f"member number {number} of the JSON object starts and ends with a quote, which is part of the value; {hint}"
-        for number, (_, value) in enumerate(fields, start=1)
-        if len(value) > 1 and value[0] == value[-1] and value[0] in b"'\""
-    ]
+    return [(name, _to_bytes(number, value)) for number, (name, value) in enumerate(members, start=1)]
 
 
 def _parse_object(text: str) -> Members:

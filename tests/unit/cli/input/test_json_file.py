@@ -17,30 +17,29 @@ def vault(data: object) -> str:
 def test_string_members_become_fields():
     data = b'{"user": "me", "pw": "\\u00e4\\n\\"", "empty": "", "pasted": "-----BEGIN\n\tx", "user": "again"}'
     fields = [("user", b"me"), ("pw", b'\xc3\xa4\n"'), ("empty", b""), ("pasted", b"-----BEGIN\n\tx")]
-    assert json_file.parse(data) == ([*fields, ("user", b"again")], [])
+    assert json_file.parse(data) == [*fields, ("user", b"again")]
 
 
 @pytest.mark.parametrize(
     "word", ["5432", "-0", "1.10", "1E400", "9" * 5000, "true", "false"], ids=lambda word: word[:9]
 )
 def test_numbers_and_booleans_are_stored_as_written(word):
-    assert json_file.parse(f'{{"a": {word}}}'.encode()) == ([("a", word.encode())], [])
+    assert json_file.parse(f'{{"a": {word}}}'.encode()) == [("a", word.encode())]
 
 
 def test_commas_in_a_text_do_not_count_as_values():
-    assert json_file.parse(json.dumps({"a": '",[' * 20_000}).encode())[0] == [("a", b'",[' * 20_000)]
+    assert json_file.parse(json.dumps({"a": '",[' * 20_000}).encode()) == [("a", b'",[' * 20_000)]
 
 
-def test_quotes_that_sops_has_kept_get_a_note():
-    fields, (note,) = json_file.parse(b'{"a": "\\"two words\\""}')
-    assert fields == [("a", b'"two words"')] and "--from-env-file" in note
+def test_quotes_inside_a_string_are_part_of_the_value():
+    assert json_file.parse(b'{"a": "\\"two words\\""}') == [("a", b'"two words"')]
 
 
 @pytest.mark.parametrize("fields", [{"user": "app", "data": "x"}, {"data": "x", "metadata": "y"}])
 def test_a_response_of_vault_gives_all_fields_of_its_secret(fields):
     wanted = [(name, value.encode()) for name, value in fields.items()]
     for data in (fields, {"data": fields, "metadata": METADATA}):
-        assert json_file.parse(vault(data).encode())[0] == wanted
+        assert json_file.parse(vault(data).encode()) == wanted
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,6 @@
 """Any value, name and field either survives a round trip or is rejected with the cause."""
 
 import json
-import re
 
 import pytest
 import yaml
@@ -9,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftsafe.cli.commands.seal import manifest
-from raftsafe.cli.input import declaration, env_file, json_file
+from raftsafe.cli.input import declaration, json_file
 from raftsafe.cli.sealing import seal
 from raftsafe.client.errors import ClientError
 from raftsafe.install import manifests
@@ -80,20 +79,8 @@ def test_values_round_trip_through_a_declaration(name: str, field: str, text: st
 
 @thorough
 @given(FIELDS.filter(names.is_field), TEXTS)
-def test_values_round_trip_through_env_and_json_files(field: str, text: str) -> None:
-    wanted = [(field, text.encode())]
-    assert json_file.parse(json.dumps({field: text}).encode())[0] == wanted
-    for line in (f"{field}='{text}'\n", f'{field}="{text}"\n', f"{field}={text}\n"):
-        try:
-            found, _ = env_file.parse(line.encode())
-        except ClientError as error:
-            assert error.message and error.hint
-            continue
-        quoted = len(text) > 1 and text[0] == text[-1] and text[0] in "\"'"
-        comment = re.search(r"\s#", text)
-        assert (
-            found == wanted or quoted or comment or "\\" in text or found == [(field, text.strip(" \t\r\n").encode())]
-        )
+def test_values_round_trip_through_json_files(field: str, text: str) -> None:
+    assert json_file.parse(json.dumps({field: text}).encode()) == [(field, text.encode())]
 
 
 @thorough
