@@ -70,7 +70,7 @@ async def test_rendered_files_are_in_the_same_generation_as_their_secrets(rig, w
     rules = f"app.env=env:db; conf/app.yaml=yaml; app.conf=template:{template}"
     await rig.start("run", SAFE_RENDER=rules)
     await wait_until(lambda: value(rig, "app.env"))
-    assert value(rig, "app.env") == b"PASSWORD='it'\\''s 1'\nUSER=u1\n"
+    assert value(rig, "app.env") == b'PASSWORD="it\'s 1"\nUSER=u1\n'
     assert value(rig, "conf/app.yaml") == b'"db":\n  "password": "it\'s 1"\n  "user": "u1"\n'
     assert value(rig, "app.conf") == b"shop/db=u1;\n"
     for version in range(2, 12):

@@ -1,6 +1,6 @@
 r"""Renders the built-in file formats, each with its own quoting rules. Pure.
 
-    env         POSIX shell, to be sourced: single quotes where needed (XCU 2.2.2)
+    env         what a POSIX shell, python-dotenv and Node.js all read alike; any other value is refused
     docker-env  `docker run --env-file`: it has no quoting, so a multi-line value is refused
     json        RFC 8259, ASCII; values are strings
     yaml        every key and value in double quotes, so that `no`, `1e3` or `~` stay strings in YAML 1.1 and 1.2
@@ -44,6 +44,11 @@ _USABLE_VALUES: Final = {
 }
 """The values that a shell can work with: HOME must be an absolute path, and PATH must include a bin directory."""
 _SH_PLAIN: Final = re.compile(r"[A-Za-z0-9_./:@%+,=-]*")
+_CHANGED_IN_ANY_QUOTES: Final = re.compile(r"\r|\\\\|\\\Z|\$\{(?:(?!\$\{)[^}:])*+(?:\}|:-)")
+"""Dotenv libraries turn a carriage return into a line feed, and python-dotenv also reads escapes and variables in
+single quotes. No escape helps, because Node.js would keep it.
+"""
+_CHANGED_IN_DOUBLE_QUOTES: Final = re.compile(r"""["`]|\\['$abfnrtv\n]|\$[^\s'%&,./:;=]""")
 
 Fields = Mapping[str, bytes]
 Secrets = Mapping[str, Fields]
@@ -193,6 +198,22 @@ def quoted_shell(text: str) -> str:
     return "'" + text.replace("'", "'\\''") + "'"
 
 
+def _quoted_env(key: str, text: str) -> str:
+    """Quote the value of the variable `key` for both shells and dotenv libraries. Raises RenderError."""
+    if _CHANGED_IN_ANY_QUOTES.search(text):
+        cause = "a carriage return, ${...}, two backslashes in a row, or a backslash at its end"
+    elif "'" not in text or "\0" in text:
+        return quoted_shell(text)
+    elif _CHANGED_IN_DOUBLE_QUOTES.search(text):
+        cause = 'a single quote together with ", `, $ or a backslash'
+    else:
+        return f'"{text}"'
+    raise RenderError(
+        f"{key} has {cause}, which shells and dotenv libraries read differently; "
+        "use the format json, or for a shell a template with the filter sh"
+    )
+
+
 def quoted_json(text: str) -> str:
     """Quote text as an ASCII-only JSON string."""
     return json.dumps(text)
@@ -270,7 +291,7 @@ def _flatten(values: list[Value], key_of: Callable[[tuple[str, ...]], str]) -> d
 
 
 def _format_env(values: list[Value]) -> str:
-    return "".join(f"{key}={quoted_shell(text)}\n" for key, text in _variables(values).items())
+    return "".join(f"{key}={_quoted_env(key, text)}\n" for key, text in _variables(values).items())
 
 
 def _format_docker_env(values: list[Value]) -> str:

@@ -1,15 +1,18 @@
 """Any value in any format: real parsers read back exactly what was put in."""
 
 import base64
+import contextlib
+import io
 import json
 import re
 import subprocess
 
 import yaml
+from dotenv import dotenv_values
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftsafe.sidecar.render.formats import render
+from raftsafe.sidecar.render.formats import RenderError, render
 from raftsafe.sidecar.settings.render_rules import RenderRule
 
 TRAPS = [
@@ -61,10 +64,20 @@ def test_base64(fields):
     assert {name: base64.b64decode(text, validate=True).decode() for name, text in found.items()} == named(fields)
 
 
+ENV_TEXT = TEXT | st.lists(st.sampled_from([*"an'\"\\$#{}`!: \n\r", "${", ":-"]), max_size=6).map("".join)
+
+
 @settings(max_examples=60, deadline=None)
-@given(st.lists(TEXT.map(lambda text: text.replace("\0", "")), min_size=1, max_size=6))
-def test_env_sourced_by_a_shell(texts):
+@given(st.lists(ENV_TEXT, min_size=10, max_size=20))
+def test_env_is_read_back_by_a_shell_and_by_python_dotenv(candidates):
+    texts = ["plain"]
+    for text in candidates:
+        with contextlib.suppress(RenderError):
+            made("env", {"f": text})
+            texts.append(text)
     fields = {f"f{number}": text for number, text in enumerate(texts)}
+    read = dotenv_values(stream=io.StringIO(made("env", fields).decode(), newline=None))
+    assert read == {name.upper(): text for name, text in fields.items()}
     script = made("env", fields) + b'for n in "$@"; do eval "printf \'%s\\\\0\' \\"\\$$n\\""; done'
     names = [name.upper() for name in fields]
     done = subprocess.run(["sh", "-c", script, "sh", *names], capture_output=True, check=True, env={})

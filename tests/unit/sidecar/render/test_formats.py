@@ -8,7 +8,7 @@ from raftsafe.sidecar.render import formats as module
 from raftsafe.sidecar.render.formats import RenderError, needed_secrets, render
 from raftsafe.sidecar.settings.render_rules import RenderRule
 
-ONE = {"shop/db": {"user": b"u", "pass-word": b"it's $HOME\nx"}}
+ONE = {"shop/db": {"user": b"u", "pass-word": b"it's HOME\nx"}}
 MANY = {"shop/db": {"user": b"u"}, "shop/api-key": {"value": b"k v"}, "other/db": {"user": b"o"}}
 
 
@@ -17,10 +17,10 @@ def made(kind, secrets, names=(), **more):
 
 
 def test_single_listed_secret_uses_its_field_names_as_keys():
-    assert made("env", ONE, ["shop/db"]) == "PASS_WORD='it'\\''s $HOME\nx'\nUSER=u\n"
-    assert made("json", ONE, ["db"]) == '{\n  "pass-word": "it\'s $HOME\\nx",\n  "user": "u"\n}\n'
-    assert made("yaml", ONE, ["db"]) == '"pass-word": "it\'s $HOME\\nx"\n"user": "u"\n'
-    assert made("properties", ONE, ["db"]) == "pass-word=it's $HOME\\nx\nuser=u\n"
+    assert made("env", ONE, ["shop/db"]) == 'PASS_WORD="it\'s HOME\nx"\nUSER=u\n'
+    assert made("json", ONE, ["db"]) == '{\n  "pass-word": "it\'s HOME\\nx",\n  "user": "u"\n}\n'
+    assert made("yaml", ONE, ["db"]) == '"pass-word": "it\'s HOME\\nx"\n"user": "u"\n'
+    assert made("properties", ONE, ["db"]) == "pass-word=it's HOME\\nx\nuser=u\n"
 
 
 def test_several_secrets_are_nested_under_their_names():
@@ -91,6 +91,18 @@ def test_error_for_an_unsupported_value_omits_the_value():
         with pytest.raises(RenderError) as caught:
             made(kind, {"shop/a": {"value": data}})
         assert "canary" not in str(caught.value) and str(caught.value).startswith("f: ")
+
+
+@pytest.mark.parametrize("text", ["a\\\\b", "a\\", "${y}", "${y:-z}", "a\r\nb", "it's $HOME", 'it\'s "x"', "it's\\n"])
+def test_env_refuses_a_value_that_its_readers_would_read_differently(text):
+    with pytest.raises(RenderError, match=r"^f: A has .* use the format json") as caught:
+        made("env", {"shop/a": {"value": f"canary{text}".encode()}})
+    assert "canary" not in str(caught.value)
+
+
+@pytest.mark.parametrize("text", ["$2b$12$abc", "pa$$ ${", '{"key": "a\\nb"}', "C:\\temp", "a\nb\n", "`id` #"])
+def test_env_keeps_single_quotes_for_what_all_readers_take_as_text(text):
+    assert made("env", {"shop/a": {"value": text.encode()}}) == f"A='{text}'\n"
 
 
 def warned(kind, secrets, names=()):
