@@ -19,6 +19,7 @@ from raftsafe.dev import demo as demo_setup
 from raftsafe.dev import programs
 from raftsafe.dev.errors import DevError
 from raftsafe.dev.harness import DevCluster, Options
+from raftsafe.model import shell
 from raftsafe.terminal import output, signals
 lazy from raftsafe.dev import view
 
@@ -94,7 +95,8 @@ def how_to(cluster: DevCluster, expected: Path, safe: str) -> str:
         f"{output.counted(len(cluster.names), 'node is', 'nodes are')} ready; admin API: {', '.join(cluster.servers())}"
     ]
     if cluster.folders.path != expected:
-        lines += ["In another terminal, first:", f"  export {discovery.MEMORY_VARIABLE}={cluster.folders.path.parent}"]
+        memory = shell.quoted(str(cluster.folders.path.parent))
+        lines += ["In another terminal, first:", f"  export {discovery.MEMORY_VARIABLE}={memory}"]
     lines.append("In another terminal:" if len(lines) == 1 else "then:")
     lines.append(f"  {safe} put demo/db --for demo/web          (prompts for the value)")
     lines.append(f"  {safe} list")

@@ -23,7 +23,7 @@ from raftsafe.cli.commands.restore import restore, show_notes
 from raftsafe.client.decoding import decode, to_json
 from raftsafe.client.errors import INTERRUPTED, REFUSED, UNAVAILABLE, ClientError, Tolerating, conflict, usage
 from raftsafe.install.installation import RECOVERY_KEY
-from raftsafe.model import quota
+from raftsafe.model import quota, shell
 from raftsafe.model.api import queries, requests, routes
 from raftsafe.model.api.answers_cluster import Contents
 from raftsafe.model.errors import HINT, NODE_ERROR
@@ -175,7 +175,8 @@ def save(
         results = {"proved": prove, "removed": removed, "stale": stale}
         output.say_json({"file": str(file), "bytes": saved.size, **header_fields, **results})
     else:
-        proof = "every value in it can be decrypted" if prove else f"`safe backup verify {file}` checks it"
+        verify = shell.quoted("safe", "backup", "verify", str(file))
+        proof = "every value in it can be decrypted" if prove else f"`{verify}` checks it"
         secrets = output.counted(saved.header["secrets"], "secret")
         output.advise(f"{file}: {secrets} (including {OWN_SECRETS_NOTE}), {output.size(saved.size)}; {proof}")
         if removed:

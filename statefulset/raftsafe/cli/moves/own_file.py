@@ -11,6 +11,7 @@ from raftsafe.cli.moves import entrypoints
 from raftsafe.cli.moves.release import Release
 from raftsafe.cli.moves.values_file import ValuesFile
 from raftsafe.client.errors import conflict
+from raftsafe.model import shell
 from raftsafe.terminal import output
 
 
@@ -31,7 +32,8 @@ class OtherFile:
             return
         message = f"with {self.path}, {harm}"
         if self.is_in_use:
-            raise conflict(message, f"give `-f {own_path}` to both `safe move` and `helm upgrade` instead")
+            option = shell.quoted("-f", str(own_path))
+            raise conflict(message, f"give `{option}` to both `safe move` and `helm upgrade` instead")
         output.note(f"warning: {message}")
 
     def _harm(self, planned: Release) -> str:
