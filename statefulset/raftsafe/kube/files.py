@@ -12,12 +12,11 @@ import os
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any
 
-lazy import yaml
-
 from raftsafe.kube.endpoint import MAX_FILE_BYTES, warn
 from raftsafe.kube.errors import ForbiddenError
 from raftsafe.sidecar.settings import saved_text
-from raftsafe.terminal import reader, structure, yaml_diagnosis
+from raftsafe.terminal import reader, structure
+lazy from raftsafe.terminal import yaml_reader
 
 MAX_NODES = 300_000
 """Keys and values; a cluster with its user and context has about 40."""
@@ -25,8 +24,7 @@ MAX_WARNINGS = 5
 """Repeated keys and ignored documents that are reported for one file."""
 SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}
 """The lists of a kubeconfig, each with the key under which an entry has its settings."""
-_FLAGS = {"true": True, "y": True, "false": False, "n": False, "": False}
-"""kubectl's YAML has `y` and `n`, which PyYAML reads as strings."""
+_FLAGS = {"true": True, "false": False, "": False}
 
 
 def unusable(why: str) -> ForbiddenError:
@@ -198,23 +196,18 @@ def parsed(text: str, report_dropped: Callable[[Iterable[str]], None] = lambda _
         if text.startswith("{"):
             structure.check_json(text, MAX_NODES)
             document = json.loads(text)
-            report_dropped(yaml_diagnosis.dropped_from_json(text))
+            report_dropped(structure.repeated_json_keys(text))
             return document
 
     try:
-        report_dropped(list(yaml_diagnosis.dropped(structure.yaml_events(text, MAX_NODES))))
-        return next(yaml.load_all(text, loader()), None)
-    except structure.TooComplexError as error:
-        why = str(error)
-    except (yaml.YAMLError, ValueError, LookupError, RecursionError) as error:
-        why = "; ".join(filter(None, yaml_diagnosis.explain(text, error)))
-    raise ForbiddenError(f"the kubeconfig cannot be read: {why}")  # PyYAML's own message would quote the file
-
-
-@functools.cache
-def loader() -> Any:
-    """Return PyYAML's safe loader, changed so that dates and `=` remain strings, as they do for kubectl."""
-    loader_class: Any = type("Loader", (getattr(yaml, "CSafeLoader", yaml.SafeLoader),), {})
-    for tag in ("timestamp", "value"):
-        loader_class.add_constructor(f"tag:yaml.org,2002:{tag}", loader_class.construct_yaml_str)
-    return loader_class
+        documents = list(yaml_reader.documents(text, MAX_NODES))
+    except yaml_reader.ParseError as error:
+        why = "; ".join(filter(None, (str(error), error.hint)))
+        raise ForbiddenError(f"the kubeconfig cannot be read: {why}") from None
+    if not documents:
+        return None
+    first, *others = documents
+    # kubectl works with such a file, so a refusal would lock its user out.
+    report_dropped(doubt.cause for doubt in first.doubts)
+    report_dropped(f"line {each.line} starts another document, which is ignored" for each in others if each.value)
+    return first.value

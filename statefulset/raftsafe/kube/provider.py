@@ -215,7 +215,7 @@ def with_tokens(text: str, user: str, tokens: Mapping[str, str]) -> str:
         expected["users"][index]["user"]["auth-provider"]["config"].update(tokens)
         for name, token in tokens.items():
             # Parse the text again for each token, because an edit shifts the positions after it.
-            entry = child(next(yaml.compose_all(text, files.loader())), "users").value[index]
+            entry = child(next(yaml.compose_all(text, yaml.BaseLoader)), "users").value[index]
             config = child(child(child(entry, "user"), "auth-provider"), "config")
             if any(key.value == name for key, _ in config.value):
                 # Replace the existing value. An empty one directly after the colon also needs a space.

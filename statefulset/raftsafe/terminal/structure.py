@@ -1,32 +1,24 @@
-"""Limits on the structure of YAML and JSON, checked before a tree is built.
+"""Limits on a user's text and on the structure of JSON, checked before a tree is built.
 
-A node is a key, a value, a list or a mapping in the parsed tree. In YAML, an anchor (`&name`) names a node, and an
-alias (`*name`) repeats it.
-
-A limit on bytes is not enough: two bytes make a node that takes a hundred in memory, an alias stands for any number of
-nodes, and libyaml's composer overflows the C stack on deep nesting.
+A limit on bytes is not enough, because two bytes make a value that takes a hundred in memory.
 """
 
 import itertools
+import json
 import re
 import sys
 from collections.abc import Iterator
-from typing import Any, Final
-
-lazy import yaml
+from typing import Final
 
 from raftsafe.sidecar.settings import saved_text
 
-MAX_DEPTH: Final = 100
-MAX_ENTRIES: Final = 100_000
-"""The limit for one YAML list or mapping, and for the documents of a file. A store can have this many secrets."""
 MAX_LINES: Final = 2_000_000
-_CHARS_PER_NODE: Final = 64
-"""A long text that an alias repeats counts as several nodes."""
 _JSON_TOKEN: Final = re.compile(r'(?>[^"\[{,]++|"(?>[^"\\]++|\\.?)*+"?)*+([\[{,])?', re.S)
 """Up to the next comma or opening bracket outside a string."""
 _JSON_BRACKET: Final = re.compile(r'(?>[^"\[\]{}]++|"(?>[^"\\]++|\\.?)*+"?)*+([\[\]{}])?', re.S)
 """Up to the next bracket outside a string."""
+_JSON_KEY: Final = re.compile(r'("(?>[^"\\]++|\\.)*+")(\s*+:)?|[{}]', re.S)
+"""Matches a brace, or a string (group 1) with the colon that follows it if it is a key (group 2)."""
 
 
 class TooComplexError(Exception):
@@ -67,61 +59,27 @@ def check_json(text: str, nodes: int) -> None:
             raise TooComplexError(f"it has more than {nodes} values")
     depth = 0
     for token in _JSON_BRACKET.finditer(text):
-        depth += 1 if token[1] in ("[", "{") else -1
+        depth = depth + 1 if token[1] in ("[", "{") else max(depth - 1, 0)
         if depth > sys.getrecursionlimit():
             raise RecursionError
-        if depth <= 0:  # the parser stops here too
-            return
 
 
-def yaml_events(text: str, nodes: int) -> Iterator[Any]:
-    """Yield PyYAML's events, and raise TooComplexError as soon as the document exceeds a limit. `nodes` is the limit on
-    keys and values, with aliases expanded.
-    """
-    # `count` is the number of nodes so far, and is what the limit applies to. `weight` is the same, except that a long
-    # text counts as several nodes. `anchors` has the weight of each anchored node, which an alias adds to both.
-    anchors: dict[str, int] = {}
-    # For each open collection: its anchor, `weight` before it, and `entries_left` of its parent.
-    parents: list[tuple[str | None, int, int]] = []
-    count = 0
-    weight = 0
-    entries_left = MAX_ENTRIES
-    events: Iterator[Any] = yaml.parse(text, Loader=getattr(yaml, "CBaseLoader", yaml.BaseLoader))
-    for event in events:
-        kind = type(event)
-        weight_before = weight
-        if kind is yaml.ScalarEvent:
-            count += 1
-            weight += 1 + len(event.value) // _CHARS_PER_NODE
-            entries_left -= 1
-            if event.anchor:
-                anchors[event.anchor] = weight - weight_before
-        elif kind is yaml.MappingStartEvent or kind is yaml.SequenceStartEvent:
-            parents.append((event.anchor, weight_before, entries_left - 1))
-            count += 1
-            weight += 1
-            # An entry of a mapping is two nodes: its key and its value.
-            entries_left = MAX_ENTRIES * (2 if kind is yaml.MappingStartEvent else 1)
-        elif kind is yaml.MappingEndEvent or kind is yaml.SequenceEndEvent:
-            anchor, weight_before, entries_left = parents.pop()
-            if anchor:
-                anchors[anchor] = weight - weight_before
-        elif kind is yaml.AliasEvent:
-            size = anchors.get(event.anchor, 1)
-            count += size
-            weight += size
-            entries_left -= 1
-        if count > nodes or entries_left < 0 or len(parents) > MAX_DEPTH:
-            raise TooComplexError(
-                f"{_exceeded(count > nodes, entries_left < 0, nodes)} (line {event.start_mark.line + 1})"
-            )
-        yield event
-
-
-def _exceeded(too_many: bool, too_long: bool, nodes: int) -> str:
-    """Describe which limit was exceeded: that on all nodes, that on one collection, or else that on depth."""
-    if too_many:
-        return f"it has more than {nodes} keys and values, counting what aliases repeat"
-    if too_long:
-        return f"it has a list or mapping of more than {MAX_ENTRIES} entries"
-    return f"it is nested more than {MAX_DEPTH} levels deep"
+def repeated_json_keys(text: str) -> Iterator[str]:
+    """Describe each repeated key of valid JSON by its line."""
+    # For each open object: the line of each of its keys so far.
+    parents: list[dict[str, int]] = []
+    line = 1
+    counted_to = 0
+    for token in _JSON_KEY.finditer(text):
+        if token[0] == "{":
+            parents.append({})
+        elif token[0] == "}":
+            parents.pop()
+        # A string that is followed by a colon is a key.
+        elif token[2]:
+            line += text.count("\n", counted_to, token.start())
+            counted_to = token.start()
+            key = json.loads(token[1], strict=False)
+            if key in parents[-1]:
+                yield f"line {line} repeats the key of line {parents[-1][key]}"
+            parents[-1][key] = line

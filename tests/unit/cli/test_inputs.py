@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 
 import pytest
@@ -64,6 +65,27 @@ def test_a_kubeconfig_over_its_limits_is_refused(safe, text, cause):
         "list", stdin=text.encode(), KUBECONFIG="/dev/stdin", SAFE_SERVER="", SAFE_CA_FILE="", SAFE_TOKEN_FILE=""
     )
     assert result.code != 0 and cause in result.error, result.error
+
+
+EXPLOSIVE = {
+    "aliases": (BOMB, "counting what aliases repeat"),
+    "merges": (re.sub(r"\[(\*.*)\]", r"{<<: [\1]}", BOMB).replace("[x]", "{x: x}"), "counting what aliases repeat"),
+    "long text": (f"a: &a {'x' * 1_000_000}\nb: [{'*a,' * 1000}]", "counting what aliases repeat"),
+    "nested aliases": ("a: &a x\n" + f"a: &a {'[' * 90}*a{']' * 90}\n" * 100, "nested more than"),
+    "brackets": ("a: " + "[" * 5_000_000, "nested more than"),
+    "entries": ("a: [" + "{}," * 5_000_000 + "]", "entries"),
+    "documents": ("---\n" * 1_000_000, "documents"),
+    "JSON": ('{"a": [' + "{}," * 5_000_000 + "{}]}", "values"),
+}
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("kind", EXPLOSIVE)
+def test_an_explosive_file_is_refused_within_500_mb_and_10_seconds_of_cpu(bash, tmp_path, kind):
+    text, cause = EXPLOSIVE[kind]
+    (tmp_path / "a.yaml").write_text(text)
+    done = bash("ulimit -t 10; safe apply -f a.yaml")
+    assert done.returncode == 2 and cause in done.stderr, done.stderr
 
 
 def test_an_exec_plugin_that_never_stops_writing_is_refused(safe):

@@ -93,14 +93,10 @@ ALLOWED = {
     ("client/discovery.py", "open"): "a folder, to test its lock",
     ("client/links.py", "cafile"): "a regular file that the reader has measured",
     ("kube/endpoint.py", "load_verify_locations"): "from memory",
-    ("kube/files.py", "yaml.load_all"): "after structure.yaml_events",
     ("kube/provider.py", "open"): "for writing and locking",
     ("terminal/output.py", "open"): "/dev/null",
-    ("terminal/structure.py", "yaml.parse"): "with its limits",
-    ("cli/input/kms_file.py", "yaml.load"): "after structure.yaml_events",
-    ("cli/input/kms_file.py", "yaml.compose"): "after structure.yaml_events",
-    ("cli/moves/values_file.py", "yaml.safe_load"): "after structure.yaml_events",
-    ("cli/moves/values_file.py", "yaml.compose"): "after structure.yaml_events",
+    ("cli/moves/values_file.py", "yaml.safe_load"): "after yaml_reader.documents",
+    ("cli/moves/values_file.py", "yaml.compose"): "after yaml_reader.documents",
 }
 
 

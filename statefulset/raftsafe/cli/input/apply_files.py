@@ -95,6 +95,7 @@ def _read_declarations(path: Path, namespace: str, *, show_name: bool) -> Iterat
             read_file,
             lambda line: output.note(f"note: {prefix}{line}"),
             namespace,
+            is_only_file=not show_name,
         )
     except ClientError as error:
         error.message = f"{prefix}{error.message}"

@@ -18,6 +18,8 @@ import contextlib
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from raftsafe.cli.arguments import FIELD_NAME_RULE, is_workload
 from raftsafe.cli.input import files, kubernetes, times, tree
 from raftsafe.client import attributes, timestamps
@@ -28,9 +30,11 @@ from raftsafe.model.attributes import WINDOW_KEPT, Attributes, merge
 from raftsafe.model.basic import MAX_GRANTS
 from raftsafe.model.errors import Rejected
 from raftsafe.sidecar.wire import names
+from raftsafe.terminal import output
+from raftsafe.terminal.yaml_reader import Document, ParseError
 
 FORMAT_HINT: Final = "`safe apply --help` shows what a file looks like"
-_OPTIONAL_KEYS: Final = ("for", *attributes.OPTION_NAMES.values(), "canary", "pause")
+_OPTIONAL_KEYS: Final = ("for", *attributes.OPTION_NAMES.values(), "canary", "pause", "allow-suspicious")
 # kubectl and Helm read YAML 1.1, which has these spellings of a boolean.
 _TRUE: Final = ("true", "True", "TRUE", "yes", "Yes", "YES", "y", "Y", "on", "On", "ON")
 _FALSE: Final = ("false", "False", "FALSE", "no", "No", "NO", "n", "N", "off", "Off", "OFF")
@@ -40,38 +44,46 @@ ReadFile = Callable[[str, str], bytes]
 Note = Callable[[str], None]
 
 
-def parse_secrets(text: str, read_file: ReadFile, note: Note, namespace: str = "") -> Iterator[Declared]:
+def parse_secrets(
+    text: str, read_file: ReadFile, note: Note, namespace: str = "", *, is_only_file: bool = True
+) -> Iterator[Declared]:
     """Yield the secrets that the text declares, each validated as the store would validate it.
 
     `note` receives a line about whatever is skipped (kubernetes.py) or may be a mistake. `namespace` applies to
-    Kubernetes Secrets that specify none. Raises ClientError, which names the secret by its name if that is valid, and
-    otherwise by its number.
+    Kubernetes Secrets that specify none. Among several files, one may have only other kinds of object. Raises
+    ClientError, which names the secret by its name if that is valid, and otherwise by its number.
     """
     documents = _load_documents(text, note)
     del text  # frees memory: the string can be four times the size of the file
     declarations: list[tuple[str, Any]] = []
-    for document in documents:
-        if "sops" in document:
+    for document, _, doubts in documents:
+        if "sops" in document and not kubernetes.is_other_kind(document):
             raise usage("the file is encrypted by SOPS", "sops decrypt FILE | safe apply -f -")
-        if not kubernetes.is_object(document):
-            declarations += _declarations_in(document)
-    objects, notes = kubernetes.to_declarations(map(tree.with_none, filter(kubernetes.is_object, documents)), namespace)
-    declarations += objects
-    if not declarations and not notes:
-        raise usage("the file has no secret", FORMAT_HINT)
+        if kubernetes.is_object(document):
+            continue
+        if doubts:
+            raise usage(*doubts[0])
+        declarations += _declarations_in(document)
+    objects = kubernetes.objects_in(filter(kubernetes.is_object, (document.value for document in documents)))
+    imported, notes = kubernetes.to_declarations(objects.secrets, namespace)
+    declarations += imported
+    if not declarations and not notes and (is_only_file or not objects.others):
+        raise usage("the file has no secret", objects.hint or FORMAT_HINT)
+    if objects.others:
+        note(f"only Secrets are imported, so these are skipped: {output.few(objects.others, 20)}")
     for line in notes:
         note(line)
     for number, (name, spec) in enumerate(declarations, start=1):
-        yield _parse_secret(number, name, spec, read_file, note)
+        secret = _parse_secret(number, name, spec, read_file, note)
+        yield replace(secret, imported=number > len(declarations) - len(imported))
 
 
-def _load_documents(text: str, note: Note) -> list[dict[str, Any]]:
+def _load_documents(text: str, note: Note) -> list[Document]:
     """Parse the text into documents, and pass on the parser's notes. Raises ClientError."""
     try:
-        documents, notes = tree.load(text)
-    except tree.TreeError as error:
-        hint = error.hint or f"YAML or JSON without aliases, tags or duplicate keys; {FORMAT_HINT}"
-        raise usage(f"the file cannot be parsed: {error}", hint) from None
+        documents, notes = tree.load(text, kubernetes.is_other_kind)
+    except ParseError as error:
+        raise usage(f"the file cannot be parsed: {error}", error.hint or FORMAT_HINT) from None
     for line in notes:
         note(line)
     return documents
@@ -108,7 +120,7 @@ def _parse_secret(number: int, name: str, spec: Any, read_file: ReadFile, note: 
     fields = spec.get("fields", {names.PLAIN_FIELD: spec.get("value")})
     if not isinstance(fields, dict) or not fields or not all(map(names.is_field, fields)):
         raise usage(f"`fields` of {name} is not a mapping of field names", FIELD_NAME_RULE)
-    generated_patterns = {field: written["generate"] for field, written in fields.items() if _is_generated(written)}
+    generated_patterns = {field: str(each["generate"]) for field, each in fields.items() if _is_generated(each)}
     values = _parse_fields(
         name, {field: written for field, written in fields.items() if field not in generated_patterns}, read_file, note
     )
@@ -128,7 +140,14 @@ def _parse_secret(number: int, name: str, spec: Any, read_file: ReadFile, note: 
         raise _invalid_error(f"{name}: {attributes.with_option_names(error.message, '')}", error.hint) from None
     blank = tuple(field for field in values if _null_word(fields[field]) is not None)
     return Declared(
-        name=name, fields=values, blank_fields=blank, grants=grants, canary=canary, pause=pause, **declared.given()
+        name=name,
+        fields=values,
+        blank_fields=blank,
+        grants=grants,
+        canary=canary,
+        pause=pause,
+        allow_suspicious=_parse_flag(name, spec, "allow-suspicious"),
+        **declared.given(),
     )
 
 
@@ -209,7 +228,7 @@ def _parse_attribute(name: str, key: str, text: Any) -> Any:
     # A duration is refused as a time, because it would give a different time on each run.
     if isinstance(text, str) and not (is_time and times.is_duration(text)):
         with contextlib.suppress(ValueError):
-            return times.parse_attribute(key, text, 0)
+            return times.parse_attribute(key, str(text), 0)
     if is_time and isinstance(text, str) and (problem := timestamps.zone_problem(text)):
         raise usage(f"`{word}` of {name} {problem}", timestamps.ZONE_HINT)
     if is_time:
@@ -222,10 +241,6 @@ def _parse_attribute(name: str, key: str, text: Any) -> Any:
 def _parse_value(label: str, written: Any, read_file: ReadFile) -> bytes:
     """Return the bytes of a value that is written as a string, {base64: TEXT} or {file: PATH}. Raises ClientError."""
     data: bytes | None = None
-    if written is None or (isinstance(written, dict) and None in written.values()):
-        # Only a Kubernetes Secret has None here; our own format has tree.Null.
-        hint = 'for an empty value, write ""; quote a word such as null, or a string that starts with #'
-        raise usage(f"there is no value for {label}", hint)
     if isinstance(written, str):
         with contextlib.suppress(UnicodeEncodeError):  # a lone surrogate, which JSON can express
             data = written.encode("utf-8")

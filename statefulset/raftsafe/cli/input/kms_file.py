@@ -3,31 +3,28 @@
 import json
 from typing import Any
 
-import yaml
-
 from raftsafe.install import kms_plugin
 from raftsafe.install.manifests import MAX_FILE_BYTES, ManifestError
-from raftsafe.kube.files import loader
 from raftsafe.sidecar.settings.saved_text import EncodingError
-from raftsafe.terminal import output, reader, structure, yaml_diagnosis
+from raftsafe.terminal import reader, structure, yaml_reader
 
 
 def read(path: str) -> Any:
-    """Return the plugin as JSON data, and warn about what YAML drops from it. Raises ManifestError."""
+    """Return the plugin as JSON data. Raises ManifestError."""
     text = _read_text(path)
     try:
-        warnings = list(yaml_diagnosis.dropped(structure.yaml_events(text, MAX_FILE_BYTES)))
-        # The round trip through JSON fails for values that a Kubernetes object cannot contain.
-        plugin = json.loads(json.dumps(yaml.load(text, loader()))) or {}  # noqa: S506 - a SafeLoader
-    except structure.TooComplexError as error:
-        raise _invalid_error(str(error)) from None
-    except yaml.YAMLError as error:
-        raise _invalid_error(*yaml_diagnosis.explain(text, error)) from None
-    except TypeError, ValueError, LookupError:
-        raise _invalid_error("a tag or an alias in it gives a value that Kubernetes cannot represent") from None
-    for warning in warnings:
-        output.note(f"warning: the --kms file: {warning}")
-    if plugin and (problem := kms_plugin.problem(plugin)) and (place := _locate_problem(text, problem)):
+        documents = [each for each in yaml_reader.documents(text, MAX_FILE_BYTES) if each.value is not None]
+    except yaml_reader.ParseError as error:
+        raise _invalid_error(str(error), error.hint) from None
+    if not documents:
+        return {}
+    document, *others = documents
+    if others:
+        raise _invalid_error(f"line {others[0].line} starts another document")
+    if document.doubts:
+        raise _invalid_error(*document.doubts[0])
+    plugin = json.loads(json.dumps(document.value)) or {}  # without the lines, and with a copy for each alias
+    if plugin and (problem := kms_plugin.problem(plugin)) and (place := _locate_problem(text, document, problem)):
         raise ManifestError(f"the --kms file is not valid: {place}; {problem.message}")
     return plugin
 
@@ -48,19 +45,13 @@ def _invalid_error(cause: str, remedy: str = "") -> ManifestError:
     return ManifestError(f"the --kms file is not valid: {cause}; {remedy or 'it must be one YAML object'}")
 
 
-def _locate_problem(text: str, problem: kms_plugin.Problem) -> str:
+def _locate_problem(text: str, document: yaml_reader.Document, problem: kms_plugin.Problem) -> str:
     """Describe the line that causes a problem which `kms_plugin.problem` reported; "" if it cannot be found."""
-    root: Any = yaml.compose(text, loader())
-    if not isinstance(root, yaml.MappingNode):
-        whitespace_problem = yaml_diagnosis.odd_whitespace(text, root.start_mark.line)
-        return (
-            whitespace_problem[0] if whitespace_problem else f"line {root.start_mark.line + 1} does not start a mapping"
-        )
-    for key, _ in root.value:
-        line = key.start_mark.line
-        if key.value not in (*kms_plugin.FIELDS, "<<"):  # `<<` is YAML's merge key
-            whitespace_problem = yaml_diagnosis.odd_whitespace(text, line)
-            return whitespace_problem[0] if whitespace_problem else f"line {line + 1} has an unknown key"
-        if key.value == problem.key:
-            return f"line {line + 1} has an invalid value"
+    if not isinstance(document.value, yaml_reader.LocatedMapping):
+        return str(yaml_reader.mistake_in_line(text, document.line) or f"line {document.line} does not start a mapping")
+    for key, line in document.value.lines.items():
+        if key not in kms_plugin.FIELDS:
+            return str(yaml_reader.mistake_in_line(text, line) or f"line {line} has an unknown key")
+        if key == problem.key:
+            return f"line {line} has an invalid value"
     return ""

@@ -1,12 +1,13 @@
 """Converts Kubernetes Secrets, as `kubectl get secrets -o yaml` prints them, into declarations for `safe apply`.
 
-Secrets that belong to the cluster are skipped with a note. Annotations are never copied, because the one from `kubectl
-apply` contains the values.
+Other kinds of object, and Secrets that belong to the cluster, are skipped with a note. Annotations are never copied,
+because the one from `kubectl apply` contains the values.
 """
 
 import base64
-import itertools
-from collections.abc import Collection, Iterable, Iterator, Mapping
+import dataclasses
+import re
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
 
 from raftsafe.cli.input import files, tree
@@ -14,18 +15,17 @@ from raftsafe.client.errors import usage
 from raftsafe.kube.secret_writers import writer_of
 from raftsafe.model.kube import kube_paths
 from raftsafe.sidecar.wire import names
-from raftsafe.terminal import output
+from raftsafe.terminal import output, yaml_reader
 
-LIST_KINDS: Final = ("List", "SecretList")
 _LIST_KEYS: Final = ("apiVersion", "kind", "metadata", "items")
 _SECRET_KEYS: Final = ("apiVersion", "kind", "metadata", "type", "immutable", "data", "stringData")
 _METADATA_KEYS: Final = (
     "name", "namespace", "generateName", "labels", "annotations", "uid", "resourceVersion", "generation", "selfLink",
     "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "ownerReferences", "finalizers",
-    "managedFields",
+    "managedFields", "clusterName",
 )  # fmt: skip
 MAX_NAMED: Final = 5
-"""The number of unknown keys or fields that are reported."""
+"""The number of Secrets or fields that are reported."""
 _SKIPPED_TYPES: Final = {
     "kubernetes.io/service-account-token": "a service account token, which the cluster creates itself",
     "helm.sh/release.v1": "a Helm release, which Helm reads from there",
@@ -36,6 +36,7 @@ _TYPICAL_KEYS: Final = {
     "kubernetes.io/dockerconfigjson": {".dockerconfigjson"},
 }
 """The keys that Kubernetes requires in a Secret of each type."""
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9.:-]{0,252}")
 _HINTS: Final = {
     "SafeSecret": "apply a SafeSecret to the cluster: kubectl apply -f FILE",
     "SealedSecret": "its controller has created a Secret from it: kubectl get secret NAME -o yaml | safe apply -f -",
@@ -45,6 +46,43 @@ _HINTS: Final = {
 def is_object(document: Mapping[str, Any]) -> bool:
     """Return whether a document is a Kubernetes object, and not in our own format."""
     return "kind" in document or "apiVersion" in document
+
+
+def is_other_kind(document: Any) -> bool:
+    """Return whether it is certainly neither a Secret nor a list. An operator's own kind may be called Secret too."""
+    kind = _given(document, "kind") if isinstance(document, dict) else None
+    if not isinstance(kind, str) or not kind.isalnum() or _is_list(document):
+        return False
+    group = str(document.get("apiVersion")).rpartition("/")[0]
+    return "." in group or kind.lower() not in ("secret", "secrets")
+
+
+@dataclasses.dataclass
+class Objects:
+    secrets: list[Mapping[str, Any]] = dataclasses.field(default_factory=list, repr=False)
+    others: list[str] = dataclasses.field(default_factory=list)
+    """The kind and the name of each."""
+    hint: str = ""
+    """What to do if there are only others."""
+
+
+def objects_in(documents: Iterable[Mapping[str, Any]]) -> Objects:
+    """Sort the objects, and the items of lists, by their kind. Raises ClientError (usage)."""
+    found = Objects()
+    objects = (each for document in documents for each in _items(document))
+    for number, (implied, each) in enumerate(objects, start=1):
+        head = implied | each if isinstance(each, dict) else {}
+        _refuse_doubt(each)  # in any kind, because a missing --- before a Secret shows as repeated keys
+        if is_other_kind(head):
+            metadata = head.get("metadata")
+            name = str(metadata.get("name", "")) if isinstance(metadata, dict) else ""
+            found.others.append(f"{head['kind']} {name}" if _NAME.fullmatch(name) else head["kind"])
+            found.hint = _HINTS.get(head["kind"], found.hint or "it has only other kinds of Kubernetes object")
+        elif head.get("kind", "Secret") == "Secret" and isinstance(head.get("metadata"), dict):
+            found.secrets.append(each)
+        else:
+            raise usage(f"object number {number} is not a Kubernetes Secret", "it needs `kind: Secret` and `metadata`")
+    return found
 
 
 def manifest(name: str, values: Mapping[str, bytes]) -> dict[str, Any]:
@@ -61,7 +99,7 @@ def manifest(name: str, values: Mapping[str, bytes]) -> dict[str, Any]:
 
 
 def to_declarations(
-    documents: Iterable[Mapping[str, Any]], namespace: str
+    secrets: Iterable[Mapping[str, Any]], namespace: str
 ) -> tuple[list[tuple[str, dict[str, Any]]], list[str]]:
     """Return NAMESPACE/NAME and the declaration of each Secret, and notes about what is skipped or ignored.
 
@@ -69,20 +107,17 @@ def to_declarations(
     """
     declarations: list[tuple[str, dict[str, Any]]] = []
     notes: list[str] = []
-    documents = list(documents)
-    for document in documents:
-        if document.get("kind") in LIST_KINDS:
-            notes += _unknown_key_notes("the list", document, _LIST_KEYS)
-    for number, secret in enumerate(_flatten_lists(documents), start=1):
+    for number, secret in enumerate(secrets, start=1):
+        _refuse_doubt(secret["metadata"])
+        _refuse_unknown_keys(f"Secret number {number}", secret, _SECRET_KEYS)
+        _refuse_unknown_keys(f"the metadata of Secret number {number}", secret["metadata"], _METADATA_KEYS)
         name = _secret_name(number, secret, namespace)
-        notes += _unknown_key_notes(name, secret, _SECRET_KEYS)
-        notes += _unknown_key_notes(f"the metadata of {name}", secret["metadata"], _METADATA_KEYS)
         skip_reason = _SKIPPED_TYPES.get(str(secret.get("type")))
-        if skip_reason is None and not (secret.get("data") or secret.get("stringData")):
+        if skip_reason is None and not (_given(secret, "data") or _given(secret, "stringData")):
             skip_reason = "it has no data"
         if skip_reason is None:
             declarations.append((name, {"fields": _merge_fields(name, secret)}))
-            notes += _overridden_notes(name, secret) + _writer_notes(name, secret)
+            notes += _writer_notes(name, secret)
         else:
             notes.append(f"{name} is skipped: {skip_reason}")
     _check_field_counts(declarations)
@@ -113,51 +148,82 @@ def _writer_notes(name: str, secret: Mapping[str, Any]) -> list[str]:
     return [f"{writer.name} writes the Secret {name}, and the store's copy will not follow; {remedy}"]
 
 
-def _unknown_key_notes(what: str, mapping: Mapping[str, Any], known: Collection[str]) -> list[str]:
-    """Return a note for each unknown key, up to MAX_NAMED."""
-    unknown = itertools.islice(tree.unknown_keys(mapping, known), MAX_NAMED)
-    return [f"{what} has an unknown key {place}, which is ignored with its values" for place in unknown]
+def _given(mapping: Mapping[str, Any], key: str) -> Any:
+    """Return a value, or None if it is missing or null."""
+    value = mapping.get(key)
+    return None if isinstance(value, tree.Null) else value
 
 
-def _overridden_notes(name: str, secret: Mapping[str, Any]) -> list[str]:
-    """Return a note if fields are in both `data` and `stringData`."""
-    both = sorted((secret.get("data") or {}).keys() & (secret.get("stringData") or {}).keys())
-    if shown := list(filter(names.is_field, both)):
-        return [f"{name} has {output.few(shown, MAX_NAMED)} in both data and stringData; stringData is used"]
-    return []
+def _refuse_doubt(mapping: Any) -> None:
+    if doubt := getattr(mapping, "doubt", None):
+        raise usage(*doubt)
 
 
-def _flatten_lists(documents: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
-    """Yield each object, with lists replaced by their items."""
-    for document in documents:
-        items = document.get("items") or [] if document.get("kind") in LIST_KINDS else [document]
-        if not isinstance(items, list):
-            raise usage("`items` is not a list", "`kubectl get secrets -o yaml` prints such a list")
-        yield from items
+def _refuse_unknown_keys(what: str, mapping: Mapping[str, Any], known: Collection[str]) -> None:
+    """kubectl refuses them too, because they hold misplaced values. A key may be empty, or only hold anchors."""
+    anchor_holders: Collection[str] = getattr(mapping, "anchor_holders", ())
+    harmless = [key for key in mapping if key not in known and (key in anchor_holders or not _given(mapping, key))]
+    if unknown := next(tree.unknown_keys(mapping, {*known, *harmless}), ""):
+        raise usage(f"{what} has an unknown key {unknown}", "correct its spelling or its indentation, or delete it")
 
 
-def _secret_name(number: int, secret: Any, namespace: str) -> str:
+def _is_list(document: Mapping[str, Any]) -> bool:
+    kind = str(document.get("kind"))
+    return kind in ("List", "SecretList") or (kind.endswith("List") and "items" in document)
+
+
+def _items(document: Mapping[str, Any]) -> list[tuple[dict[str, Any], Any]]:
+    """Return the object, or a list's items, each after what its list implies: a SecretList's items have no kind."""
+    if not _is_list(document):
+        return [({}, document)]
+    _refuse_doubt(document)
+    _refuse_unknown_keys("the list", document, _LIST_KEYS)
+    items = _given(document, "items") or []
+    if not isinstance(items, list):
+        raise usage("`items` is not a list", "`kubectl get secrets -o yaml` prints such a list")
+    kind = document["kind"].removesuffix("List")
+    implied = {"apiVersion": document.get("apiVersion"), "kind": kind} if kind else {}
+    return [(implied, item) for item in items]
+
+
+def _secret_name(number: int, secret: Mapping[str, Any], namespace: str) -> str:
     """Return NAMESPACE/NAME of a Secret. `number` is its position, for errors, and `namespace` is the value of -n.
 
-    Raises ClientError if the object is not a Secret, if it has no namespace, or if its namespace differs from -n.
+    Raises ClientError if it has no namespace, or if its namespace differs from -n.
     """
-    kind = secret.get("kind", "Secret") if isinstance(secret, dict) else None  # items of a SecretList have none
-    metadata = secret.get("metadata") if kind == "Secret" else None
-    if not isinstance(metadata, dict):
-        hint = _HINTS.get(str(kind), "omit the other objects, as `kubectl get secrets -o yaml` does")
-        raise usage(f"object number {number} is not a Kubernetes Secret", hint)
-    secret_namespace = metadata.get("namespace") or namespace
+    secret_namespace = _given(secret["metadata"], "namespace") or namespace
     if not secret_namespace:
         raise usage(f"Secret number {number} has no namespace", "add -n NAMESPACE after the command")
     if namespace not in ("", secret_namespace):
         raise usage(f"the namespace of Secret number {number} differs from -n", "omit -n")
-    return f"{secret_namespace}/{metadata.get('name')}"
+    return f"{secret_namespace}/{_given(secret['metadata'], 'name') or ''}"
 
 
 def _merge_fields(name: str, secret: Mapping[str, Any]) -> dict[str, Any]:
     """Merge `data` and `stringData` into the fields of a declaration. `stringData` wins, as in the API server."""
-    data = secret.get("data") or {}
-    texts = secret.get("stringData") or {}
-    if not isinstance(data, dict) or not isinstance(texts, dict):
+    data = _section(name, secret, "data")
+    return {field: {"base64": text} for field, text in data.items()} | _section(name, secret, "stringData")
+
+
+def _section(name: str, secret: Mapping[str, Any], key: str) -> dict[str, str]:
+    """Return `data` or `stringData`. Raises ClientError if a tool of Kubernetes would not store what it says."""
+    section = _given(secret, key) or {}
+    if not isinstance(section, dict):
         raise usage(f"the data of {name} is not a mapping", "`kubectl get secret NAME -o yaml` shows the format")
-    return {field: {"base64": text} for field, text in data.items()} | texts
+    _refuse_doubt(section)
+    if line := getattr(section, "renamed_line", 0):
+        raise usage(f"line {line} has a key that kubectl renames, as it does `on` to `true`", "put the key in quotes")
+    for field, text in section.items():
+        if type(text) is tree.Null:
+            cause = "has no value"
+            hint = 'for an empty value, write ""; quote a word such as null, or a string that starts with #'
+        elif not isinstance(text, str):
+            cause = "is a list or a mapping"
+            hint = yaml_reader.QUOTE_HINT
+        elif key == "data" and isinstance(text, tree.Literal):  # 1234 and true happen to be valid base64
+            cause = "is a number or a boolean"
+            hint = "plain text belongs under stringData; if it is base64, put it in quotes"
+        else:
+            continue
+        raise usage(f"the field {tree.place_of(section, field)} in the {key} of {name} {cause}", hint)
+    return section

@@ -3,75 +3,30 @@
 import base64
 import contextlib
 import functools
-import json
 import os
 import re
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-import yaml
-
 from raftsafe.cli.doctor.moves.objects import HOOK_ANNOTATIONS, FieldPath, Object, Operation, Rendering
-from raftsafe.cli.input import apply_files, files, helm_output, manifest_shapes
+from raftsafe.cli.input import apply_files, files, helm_output, manifest_shapes, tree
 from raftsafe.cli.input.manifest_shapes import ShapeError
-from raftsafe.cli.input.tree import MAX_NODES
 from raftsafe.client.errors import ClientError, reading, usage
 from raftsafe.sidecar.wire import names
-from raftsafe.terminal import reader, structure, yaml_diagnosis
+from raftsafe.terminal import reader, yaml_reader
 
 _HINT: Final = "-f takes rendered manifests, as `helm upgrade --dry-run=server` or `kubectl kustomize` prints them"
 _SOURCE: Final = re.compile(r"# Source: ([\w./@+-]{1,200})\s*")
 _HELM_PREAMBLE: Final = {"Pulled", "Digest"}
 """What Helm prints before a chart from an OCI registry."""
-_NOT_SPACE: Final = re.compile(r"\S")
-_TAG: Final = "tag:yaml.org,2002:"
-_COMPOSER: Final[Any] = yaml.composer.Composer
-
-
-class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]
-    """Reads YAML as kubectl does: dates, `=` and 12:30 are strings, 0o440 and 1e+06 are numbers, an unknown tag is
-    ignored, and an anchor may be defined again, which libyaml's own composer refuses.
-    """
-
-    def __init__(self, text: str) -> None:
-        super().__init__(text)
-        self.anchors: dict[str, yaml.Node] = {}
-
-    check_node = _COMPOSER.check_node
-    get_node = _COMPOSER.get_node
-    compose_document = _COMPOSER.compose_document
-    compose_scalar_node = _COMPOSER.compose_scalar_node
-    compose_sequence_node = _COMPOSER.compose_sequence_node
-    compose_mapping_node = _COMPOSER.compose_mapping_node
-
-    def compose_node(self, parent: yaml.Node | None, index: object) -> Any:
-        if not isinstance(event := self.peek_event(), yaml.AliasEvent):
-            self.anchors.pop(event.anchor, None)
-        return _COMPOSER.compose_node(self, parent, index)
-
-    def untagged(self, node: yaml.Node) -> Any:
-        if isinstance(node, yaml.MappingNode):
-            return self.construct_mapping(node)
-        return self.construct_sequence(node) if isinstance(node, yaml.SequenceNode) else node.value
-
-    def number(self, node: yaml.ScalarNode) -> Any:
-        return node.value if ":" in node.value else yaml.SafeLoader.yaml_constructors[node.tag](self, node)
-
-
-_Loader.add_implicit_resolver(_TAG + "int", re.compile(r"0o[0-7]+$"), ["0"])
-_Loader.add_implicit_resolver(_TAG + "float", re.compile(r"-?[0-9]+(\.[0-9]+)?e\+?[0-9]{1,2}$"), list("-0123456789"))
-_Loader.add_constructor(None, _Loader.untagged)
-_Loader.add_constructor(_TAG + "int", _Loader.number)
-_Loader.add_constructor(_TAG + "float", _Loader.number)
-_Loader.add_constructor(_TAG + "timestamp", _Loader.construct_yaml_str)
-_Loader.add_constructor(_TAG + "value", _Loader.construct_yaml_str)
 
 
 class _Document(NamedTuple):
     title: str
     """Its file and its number."""
-    node: yaml.Node | None = None
+    source: yaml_reader.Document | None = None
+    """JSON has none, because it has no lines."""
     template: str = ""
     """The chart's file that it was rendered from."""
     inputs: bytes | None = None
@@ -83,18 +38,16 @@ class _Document(NamedTuple):
 
     def locate(self, prefix: FieldPath, path: FieldPath) -> str:
         """Describe where a field is, or else the nearest field that would contain it."""
-        if (node := self.node) is None:
+        if self.source is None:
             return self.title
-        line = node.start_mark.line
+        node, line, _ = self.source
         for part in (*prefix, *path):
-            if isinstance(node, yaml.SequenceNode) and isinstance(part, int):
-                start = node = node.value[part]
-            elif isinstance(node, yaml.MappingNode) and (pairs := [p for p in node.value if p[0].value == part]):
-                start, node = pairs[-1]
-            else:
+            try:
+                line = node.lines[part]
+            except AttributeError, LookupError, TypeError:
                 break
-            line = start.start_mark.line
-        return f"{self.title}, line {line + 1}" + (f", from {self.template}" if self.template else "")
+            node = node[part]
+        return f"{self.title}, line {line}" + (f", from {self.template}" if self.template else "")
 
 
 def read_objects(paths: Sequence[Path], namespace: str) -> list[Object]:
@@ -154,26 +107,17 @@ def _of_release(release: helm_output.Release, operation: Operation, file: str) -
 
 
 def _yaml_documents(text: str, file: str) -> list[tuple[_Document, Any]]:
-    documents = []
-    number = 1
-    hint = ""
+    sources = []
     try:
-        for event in structure.yaml_events(text, MAX_NODES):
-            number += isinstance(event, yaml.DocumentEndEvent)
-        loader = _Loader(text)
-        lines = text.splitlines()
-        number = 1
-        while loader.check_node():
-            node = loader.get_node()
-            document = _Document(f"{file}, document {number}", node, _template(lines, node.start_mark.line))
-            documents.append((document, loader.construct_document(node)))
-            number += 1
-        return documents
-    except structure.TooComplexError as error:
-        cause = str(error)
-    except (yaml.YAMLError, ValueError, LookupError, TypeError, RecursionError) as error:
-        cause, hint = yaml_diagnosis.explain(text, error)
-    raise usage(f"{file}, document {number}: {cause}", hint or _HINT)
+        for source in yaml_reader.documents(text, tree.MAX_NODES):
+            sources.append(source)
+    except yaml_reader.ParseError as error:
+        raise usage(f"{file}, document {len(sources) + 1}: {error}", error.hint or _HINT) from None
+    lines = text.splitlines()
+    return [
+        (_Document(f"{file}, document {number}", source, _template(lines, source.line - 1)), source.value)
+        for number, source in enumerate(sources, start=1)
+    ]
 
 
 def _template(lines: Sequence[str], start: int) -> str:
@@ -188,16 +132,11 @@ def _template(lines: Sequence[str], start: int) -> str:
 
 def _json_documents(text: str, file: str) -> list[tuple[_Document, Any]]:
     """Parse JSON that is not YAML, such as several objects in a row. Return none for anything else."""
-    documents: list[tuple[_Document, Any]] = []
     try:
-        structure.check_json(text, MAX_NODES)
-        end = 0
-        while start := _NOT_SPACE.search(text, end):
-            value, end = json.JSONDecoder().raw_decode(text, start.start())
-            documents.append((_Document(f"{file}, document {len(documents) + 1}"), value))
-    except ValueError, RecursionError, structure.TooComplexError:
+        values = tree.json_values(text)
+    except yaml_reader.ParseError:
         return []
-    return documents
+    return [(_Document(f"{file}, document {number}"), value) for number, value in enumerate(values, start=1)]
 
 
 def _objects(document: _Document, value: Any, path: FieldPath, namespace: str) -> list[Object]:
@@ -251,7 +190,7 @@ def _values(secret: dict[str, Any]) -> dict[str, bytes]:
     """Return a Secret's values as the API server would store them. Those that it would refuse stay as they are."""
 
     def encoded(value: object) -> bytes:
-        return value if isinstance(value, bytes) else str(value).encode(errors="replace")
+        return str(value).encode(errors="replace")
 
     values = {key: encoded(text) for key, text in secret.get("data", {}).items()}
     for key, text in values.items():

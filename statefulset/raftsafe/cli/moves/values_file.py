@@ -13,11 +13,11 @@ import yaml
 from raftsafe.cli.input import files
 from raftsafe.client.errors import usage
 from raftsafe.control.injector.annotations import PREFIX
-from raftsafe.terminal import structure
+from raftsafe.terminal import yaml_reader
 
 _HEADER: Final = "# Written by `safe move`, which keeps your edits. Give it to every `helm upgrade`, as the last -f.\n"
 _COPIED: Final = "# Copied from a shared file. Delete this line once each upgrade of the release uses this copy."
-_INVALID: Final = (yaml.YAMLError, ValueError, structure.TooComplexError)
+_HINT: Final = "correct it, or name another file with -f"
 _OWNER: Final = re.compile(r"^[ \t]*# Release: ([a-z0-9-]+/[a-z0-9.-]+)(?=\s|$)", re.MULTILINE)
 
 Values = dict[str, Any]
@@ -48,9 +48,10 @@ class ValuesFile:
             self._saved_text = files.decode_text(data, str(path))
             self._mode = path.stat().st_mode
         self._text = self._saved_text or _HEADER
-        self.values = _load(self._text)
-        if not isinstance(self.values, dict):
-            raise usage(f"{path} {_describe_mistake(self._text)}", "correct it, or name another file with -f")
+        try:
+            self.values = _load(self._text)
+        except yaml_reader.ParseError as error:
+            raise usage(f"{path} cannot be read: {error}", error.hint or _HINT) from None
 
     @property
     def owner(self) -> str:
@@ -128,9 +129,10 @@ class ValuesFile:
                 text = text[: edit.start] + edit.replacement + text[edit.end :]
         elif additions:  # the file has no values yet
             text = f"{text.rstrip()}\n{_block_style(additions, column=0)}"
-        if _load(text) != _merged(self.values, additions):
+        try:
+            return text if _load(text) == _merged(self.values, additions) else None
+        except yaml_reader.ParseError:
             return None
-        return text
 
 
 def _is_usable(path: Path) -> bool:
@@ -178,32 +180,17 @@ def _merged(old: Any, new: Any) -> Any:
     return merged
 
 
-def _load(text: str) -> Any:
-    """Return the YAML document, or None if it is invalid or too large."""
-    with contextlib.suppress(*_INVALID):
-        return _parse(text)
-    return None
-
-
-def _parse(text: str) -> Any:
-    list(structure.yaml_events(text, structure.MAX_ENTRIES))  # a few aliases can stand for any number of values
-    return yaml.safe_load(text) or {}
-
-
-def _describe_mistake(text: str) -> str:
-    """Say where a text that is no mapping goes wrong. PyYAML's own message would quote it."""
-    try:
-        _parse(text)
-    except yaml.MarkedYAMLError as error:
-        # For an unclosed quote or bracket, the first mark is where it opens.
-        lines = {mark.line + 1 for mark in (error.context_mark, error.problem_mark) if mark}
-        if len(lines) > 1:
-            return f"has invalid YAML at line {max(lines)}, in the part that starts at line {min(lines)}"
-        if lines:
-            return f"has invalid YAML at line {max(lines)}"
-    except _INVALID:
-        pass
-    return "is not one YAML mapping of ordinary size"
+def _load(text: str) -> Values:
+    """Return the values of a file. Raises ParseError."""
+    for document in yaml_reader.documents(text, yaml_reader.MAX_ENTRIES):
+        if document.doubts:
+            raise yaml_reader.ParseError(*document.doubts[0])
+    # Now the text is within the limits. The values are written again by PyYAML, so they must be read by it too.
+    with contextlib.suppress(yaml.YAMLError, ValueError, LookupError):  # its messages quote the text
+        values = yaml.safe_load(text) or {}
+        if isinstance(values, dict):
+            return values
+    raise yaml_reader.ParseError("it is not one YAML mapping")
 
 
 def _block_style(values: Values, column: int) -> str:

@@ -6,7 +6,6 @@ import json
 import pytest
 
 from raftsafe.cli.input import declaration, files
-from raftsafe.client.advice import input_notes
 from raftsafe.client.decoding import encode
 from raftsafe.client.errors import ClientError
 
@@ -91,7 +90,7 @@ def test_declaration_file_is_parsed():
         ("x\u200b", "x\u200b", "line 4 has an invisible character"),
         ("'x\u0085y'", "x y", "line 4 has a next-line character"),
         ("'x\ry'", "x y", "line 4 has a carriage return"),
-        (f"&{CANARY} y", "y", "line 4 has an anchor"),
+        (f"&{CANARY} y", "y", ""),
     ],
 )
 def test_ambiguous_value_is_stored_as_in_0_1_0_with_a_note(written, value, note):
@@ -99,6 +98,16 @@ def test_ambiguous_value_is_stored_as_in_0_1_0_with_a_note(written, value, note)
     assert fields(secret) == {"x": value.encode()}
     assert any(note in line for line in notes) if note else not notes
     assert CANARY not in "".join(notes)
+
+
+def test_secrets_can_share_values_and_settings():
+    one, two = body("secrets:\n  a/b: &all {value: &pw x, for: [a/web]}\n  a/c: {<<: *all, value: *pw, for: []}\n")
+    assert fields(one) == fields(two) == {"value": b"x"}
+    assert (one["grants"], two["grants"]) == (["a/web"], [])
+
+
+def test_a_block_at_the_end_of_the_file_gains_no_line_break():
+    assert fields(body("secrets:\n  a/b:\n    value: |\n      x")[0]) == {"value": b"x"}
 
 
 def test_json_null_is_stored_as_text_with_a_note():
@@ -143,7 +152,7 @@ def test_a_key_pasted_into_json_keeps_its_lines():
     [
         ("secrets:\n\ta/b: {value: x}", "line 2 is indented with a tab", "spaces"),
         ("secrets:\n\u00a0 a/b: {value: x}", "line 2 has a no-break space", "quotes"),
-        ("[" + "x," * 200_000 + "]", "it is not a mapping", "--help"),
+        ("- x", "it is not a mapping", "--help"),
         ("secrets: [" + "x," * 100_001 + "]", "more than 100000 entries", "split"),
         ("secrets: " + "[" * 200, "nested more than 100 levels", "split"),
         ('{"secrets": [' + "[]," * 500_001 + "[]]}", "more than 1000000 values", "split"),
@@ -153,7 +162,7 @@ def test_a_key_pasted_into_json_keeps_its_lines():
         ('// x\n{"secrets": {"a/b": {"value": "x"}}}', "line 1 has a comment, which JSON does not allow", "--help"),
         (
             'secrets:\n  a/b:\n    value: "C:\\Users"',
-            "line 3 has an invalid backslash escape in double quotes",
+            "line 3 is not valid YAML",
             "single quotes",
         ),
         ("secrets:\n  a/b: {value: x}\n---\na: b", "something other than `secrets`", "--help"),
@@ -207,8 +216,9 @@ def test_json_declaration_is_accepted():
         "secrets: {a/b: {value: x, expires: 2027-02-30}}",
         f"secrets: {{a/b: {{value: {CANARY}}}, a/b: {{value: x}}}}",
         f"secrets: {{a/b: {{value: {CANARY}, value: x}}}}",
-        f"secrets: {{a/b: {{value: &x {CANARY}}}, a/c: {{value: *x}}}}",
-        "secrets: {a/b: {value: !!binary aGVsbG8=}}",
+        f"secrets: {{a/b: {{value: *{CANARY}}}}}",
+        f"secrets: {{a/b: {{<<: {CANARY}}}}}",
+        "secrets: {a/b: {value: !!binary /w==}}",
         f"secrets: {{a/b: {{value: !{CANARY} x}}}}",
         f"secrets:\n  a/b: {{value: '{CANARY}\n",
         f"secrets: {{a/b: {{value: x}}}}\n---\n{CANARY}: 1",
@@ -250,17 +260,6 @@ def test_error_names_the_line():
 def test_password_cut_off_by_a_yaml_comment_gets_a_note(value, told):
     _, notes = read(f"secrets:\n a/b:\n  value: {value}\n")
     assert [note.startswith("line 3 has a comment directly after") for note in notes] == [True] * told
-
-
-@pytest.mark.parametrize(
-    ("value", "told"),
-    [("${DB_PASSWORD}", 1), ("'{{ .Values.pw }}'", 1), ("${A}${B}", 0), ("a${B}", 0), ("$A", 0), ("'{{ pw }}'", 0)],
-)
-def test_unfilled_placeholder_is_reported(value, told):
-    """It may be meant: the application may fill it in."""
-    (secret,), _ = read(f"secrets:\n a/b:\n  value: {value}\n")
-    notes = input_notes.about_values(fields(secret))
-    assert [note.text.startswith("the value is a placeholder") for note in notes] == [True] * told
 
 
 def test_json_has_no_comments():

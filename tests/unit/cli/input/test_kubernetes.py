@@ -2,6 +2,8 @@
 
 import base64
 import json
+import shutil
+import subprocess
 
 import pytest
 import yaml
@@ -90,9 +92,10 @@ def test_secret_without_a_namespace_needs_the_option():
         ({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}, "data": {"a": "eA=="}}, "", "has no namespace"),
         (secret("db", **data(a=b"x")), "mail", "differs from -n"),
         (secret("db", data={"a": CANARY + "!"}), "", "the field a of shop/db is not base64"),
-        (secret("db", stringData={"a": None}), "", "no value for the field a of shop/db"),
+        (secret("db", stringData={"a": None}), "", r"line \d+ in the stringData of shop/db has no value"),
         (secret("db", data=[CANARY]), "", "is not a mapping"),
-        ({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "db"}, "data": {"a": CANARY}}, "", "is not a Kubernetes Secret"),
+        ({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "db"}, "data": {"a": CANARY}}, "", "no secret"),
+        (secret("db", **data(a=b"x")) | {"kind": "secret"}, "", "is not a Kubernetes Secret"),
         ({"apiVersion": "v1", "kind": "List", "items": []}, "", "no secret"),
         ({"apiVersion": "v1", "kind": "List", "items": [CANARY]}, "", "is not a Kubernetes Secret"),
         (secret("db", stringData={"a": "ENC[AES256_GCM,data:x]"}, sops={"mac": "x"}), "", "SOPS"),
@@ -124,3 +127,98 @@ def test_one_error_says_how_to_import_without_the_secrets_that_cannot_move():
         read(yaml.safe_dump_all(items))
     assert caught.value.code == "too_large"
     assert "--field-selector 'metadata.name!=large,metadata.name!=larger'" in caught.value.hint
+
+
+HEAD = "apiVersion: v1\nkind: Secret\nmetadata: {name: db, namespace: shop}\n"
+DEPLOYMENT = "apiVersion: apps/v1\nkind: Deployment\nmetadata:\n  name: web\n  labels: {a: b, a: c} #x\n"
+AS_JSON = json.dumps(secret("db", stringData={"a": "x"}))
+LIKE_KUBECTL = {
+    "alias": (HEAD + "stringData: {a: &pw x, b: *pw}\n", {"a": "x", "b": "x"}),
+    "redefined anchor": (HEAD + "stringData: {a: &pw x, b: &pw z, c: *pw}\n", {"a": "x", "b": "z", "c": "z"}),
+    "merge": (
+        HEAD + "x-one: &one {a: one, b: one}\nx-two: &two {a: two, c: two}\nstringData: {<<: [*one, *two], b: own}\n",
+        {"a": "one", "b": "own", "c": "two"},
+    ),
+    "strings": (
+        HEAD + "stringData: {a: 12:30, b: 2027-01-31, c: =, d: 12e45678, e: 1.2.3, f: <<}\n",
+        {"a": "12:30", "b": "2027-01-31", "c": "=", "d": "12e45678", "e": "1.2.3", "f": "<<"},
+    ),
+    "tags": (HEAD + "stringData: {a: !!str 007, b: !!binary aGk=, c: !!str null}\n", {"a": "007", "b": "hi", "c": "null"}),
+    "keys": (HEAD + "stringData: {12: a, 1.5: b, true: c, 'on': d}\n", {"12": "a", "1.5": "b", "true": "c", "on": "d"}),
+    "empty block": (HEAD + "stringData:\n  a: |\n  b: x\n", {"a": "", "b": "x"}),
+    "no final line break": (HEAD + "stringData:\n  a: |\n    x", {"a": "x\n"}),
+    "wrapped base64": (HEAD + "data:\n  a: |\n    aHVu\n    dGVy\n", {"a": "hunter"}),
+    "other kinds": (f"{DEPLOYMENT}---\n{HEAD}stringData: {{a: x}}\n", {"a": "x"}),
+    "another group": (f"{HEAD.replace('v1', 'example.com/v1')}spec: {{}}\n---\n{AS_JSON}", {"a": "x"}),
+    "JSON in a row": ('{"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}}\n' + AS_JSON, {"a": "x"}),
+    "list of another kind": (
+        f"apiVersion: v1\nkind: ConfigMapList\nitems: [{{metadata: {{name: db}}, data: {{a: b}}}}]\n---\n{AS_JSON}",
+        {"a": "x"},
+    ),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize(("text", "values"), LIKE_KUBECTL.values(), ids=LIKE_KUBECTL)
+def test_a_manifest_is_stored_as_kubectl_reads_it(text, values):
+    assert read(text)[0] == {"shop/db": {field: value.encode() for field, value in values.items()}}
+
+
+@pytest.mark.extended
+@pytest.mark.skipif(shutil.which("kubectl") is None, reason="kubectl is not installed")
+@pytest.mark.parametrize(("text", "values"), LIKE_KUBECTL.values(), ids=LIKE_KUBECTL)
+def test_kubectl_reads_these_manifests_so(text, values):
+    """With --local it asks no server."""
+    command = ["kubectl", "label", "--local", "-f", "-", "x=y", "-o", "jsonpath={@}{'\\n'}"]
+    printed = subprocess.run(command, input=text, capture_output=True, text=True, check=True).stdout
+    objects = map(json.loads, printed.splitlines())
+    (theirs,) = (each for each in objects if (each["apiVersion"], each["kind"]) == ("v1", "Secret"))
+    decoded = {field: base64.b64decode(value).decode() for field, value in theirs.get("data", {}).items()}
+    assert decoded | theirs.get("stringData", {}) == values
+
+
+@pytest.mark.parametrize(
+    ("rest", "cause"),
+    [
+        (f"stringData:\n  a: {CANARY}\n  a: b\n", "line 6 repeats the key of line 5"),
+        (f"stringData: {{a: {CANARY}}}\n{DEPLOYMENT}", "line 5 repeats the key of line 1"),
+        (f"stringData:\n  a: {CANARY}\n  <<: {{a: b}}\n", "line 6 merges another value for the key of line 5"),
+        (f"stringData:\n  <<: {{a: {CANARY}, a: b}}\n", "line 5 repeats the key"),
+        (f"stringData:\n  n: {CANARY}\n", "line 5 has a key that kubectl renames"),
+        (f"stringData:\n  007: {CANARY}\n", "line 5 has a key that kubectl renames"),
+        (f"stringData:\n  a: !{CANARY}\n", "line 5 has an unknown tag"),
+        (f"stringData:\n  a: *{CANARY}\n", "line 5 has an alias without an anchor"),
+        (f"stringData: &a {{a: b}}\n---\n{HEAD}stringData: *a\n", "line 9 has an alias without an anchor"),
+        (f"stringData:\n  a: #{CANARY}\n", "line 5 in the stringData of shop/db has no value"),
+        ("stringData:\n  a: {file: /etc/hostname}\n", "line 5 in the stringData of shop/db is a list or a mapping"),
+        ("data:\n  pin: 1234\n", "line 5 in the data of shop/db is a number"),
+        (f"data: {{a: eA==}}\nstringdata: {{b: {CANARY}}}\n", "line 5 (`stringdata`; did you mean `stringData`?)"),
+        (f"data: {{a: eA==}}\n{CANARY}: x\n", "unknown key in line 5"),
+        (f"data: {{a: eA==}}\n---\nkind: List\nitem: [{CANARY}]\n", "the list has an unknown key in line 7"),
+    ],
+)
+def test_what_would_not_be_stored_as_it_is_written_is_refused_by_its_line(rest, cause):
+    with pytest.raises(ClientError) as caught:
+        read(HEAD + rest)
+    assert cause in caught.value.message
+    assert caught.value.hint and CANARY not in caught.value.message + caught.value.hint
+
+
+def test_a_number_under_string_data_is_stored_as_it_is_written():
+    assert read(HEAD + "stringData: {a: 007, b: 1.10, c: no}\n") == (
+        {"shop/db": {"a": b"007", "b": b"1.10", "c": b"no"}},
+        [],
+    )
+
+
+def test_other_kinds_are_named_in_one_line():
+    _, (note,) = read(f"{DEPLOYMENT}---\nkind: Kustomization\n---\n{AS_JSON}")
+    assert note.endswith("Deployment web, Kustomization")
+
+
+def test_a_directory_may_have_files_without_a_secret(safe, server, tmp_path):
+    (folder := tmp_path / "manifests").mkdir()
+    (folder / "web.yaml").write_text(DEPLOYMENT)
+    assert safe("apply", "-f", str(folder)).code == 2
+    (folder / "db.json").write_text(AS_JSON)
+    assert safe("apply", "-f", str(folder)).code == 0
+    assert server.node.value("shop/db") == {"a": b"x"}

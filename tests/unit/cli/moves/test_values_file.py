@@ -85,12 +85,12 @@ def test_a_file_that_cannot_be_edited_is_neither_changed_nor_quoted(tmp_path, te
 
 def test_aliases_that_stand_for_billions_of_values_are_refused_at_once(tmp_path):
     levels = [f"a{level + 1}: &a{level + 1} [{', '.join([f'*a{level}'] * 10)}]" for level in range(10)]
-    with pytest.raises(ClientError, match="of ordinary size"):
+    with pytest.raises(ClientError, match="counting what aliases repeat"):
         file_with(tmp_path, "\n".join(["a0: &a0 [x]", *levels]))
 
 
 @pytest.mark.parametrize(
-    "mistake", ["\tc: hunter2", " c: hunter2", '  c: "hunter2', "  c: d: hunter2", "  c: *hunter2"]
+    "mistake", ["\tc: hunter2", " c: hunter2", '  c: "hunter2', "  c: d: hunter2", "  c: *hunter2", "  b: hunter2"]
 )
 def test_a_mistake_is_reported_by_its_line(tmp_path, mistake):
     with pytest.raises(ClientError, match="line 3") as raised:
