@@ -28,7 +28,7 @@ _OWN_FILE: Final = "or give the value with --from-file"
 _AS_TEXT: Final = f"write the value itself in single quotes, without escapes, {_OWN_FILE}"
 _ONE_ASSIGNMENT: Final = f"write NAME=VALUE; put quotes around a value of several lines, {_OWN_FILE}"
 _DISPUTED: Final = {
-    "": {"#": "a # without quotes", r"\A`.*`\Z": "backticks around its value", r"\\\$": "a backslash before $"},
+    "": {"#": "a # without quotes", r"\A`": "a backtick before its value", r"\\\$": "a backslash before $"},
     "'": {r"\\[\\']": "a backslash before a backslash or a quote"},
     '"': {r"""\\[\\'"$abftv]""": "an escape other than \\n and \\r"},
 }

@@ -80,7 +80,7 @@ def test_a_reference_takes_the_value_of_an_earlier_line():
         (f"A=“{CANARY}”", "a typographic quote"),
         (f"A={CANARY}#x", "a # without quotes"),
         (f"A=#{CANARY}", "a # without quotes"),
-        (f"A=`{CANARY}`", "backticks"),
+        (f"A=`{CANARY}`", "a backtick"),
         (f"A={CANARY}\\$s", "a backslash before $"),
         (f'A="{CANARY}\\$s"', "an escape"),
         (f'A="{CANARY}\\"s"', "an escape"),
