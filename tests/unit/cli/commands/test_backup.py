@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import signal
 import socket
 import subprocess
@@ -52,6 +53,12 @@ def test_offline_verification_imports_nothing_from_the_working_directory(saved, 
     monkeypatch.delenv("PYTHONSAFEPATH", raising=False)
     monkeypatch.chdir(tmp_path)
     assert run(["backup", "verify", "backup", "--recovery-key", "key"]) == 0
+
+
+def test_the_suggested_check_of_a_backup_can_be_pasted_into_a_shell(safe, saved, tmp_path):
+    path = str(tmp_path / "it's $late")
+    result = safe("backup", "save", path)
+    assert shlex.split((result.text + result.error).split("`")[1]) == ["safe", "backup", "verify", path]
 
 
 def test_keygen_writes_nothing_to_a_pipe_if_the_store_has_a_key(safe, saved):

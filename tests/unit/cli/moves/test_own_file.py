@@ -63,5 +63,6 @@ def with_entrypoint(text):
 def test_a_shared_file_must_have_the_releases_entrypoint(shared):
     other = own_file.OtherFile(shared, with_entrypoint("app=/one; worker=/work"), is_in_use=True)
     other.check(with_entrypoint("app=/one"), shared)
-    with pytest.raises(ClientError, match="its own entrypoint"):
-        other.check(with_entrypoint("app=/two"), shared)
+    with pytest.raises(ClientError, match="its own entrypoint") as caught:
+        other.check(with_entrypoint("app=/two"), shared.with_name("my values.yaml"))
+    assert f"-f '{shared.parent}/my values.yaml'" in caught.value.hint
