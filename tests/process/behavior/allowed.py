@@ -5,6 +5,7 @@ both the input and the new result, or it would hide the next break.
 """
 
 import dataclasses
+import itertools
 from collections.abc import Callable
 from typing import Final
 
@@ -60,7 +61,35 @@ def _patch_is_refused_during_a_canary(found: Difference) -> bool:
     )
 
 
+def _write_that_would_lose_something_is_refused(found: Difference) -> bool:
+    if not isinstance(found, InStore) or found.new != dataclasses.replace(found.before, code=1):
+        return False
+    verb = found.command.words[0]
+    is_scheduled = any("--not-before 2098" in each.line for each in found.script)
+    causes = {
+        "this put would remove": verb == "put" and "user" in found.before.value,
+        "its former workloads": verb in ("put", "apply") and found.before.is_deleted,
+        "pods would lose": verb in ("put", "patch") and is_scheduled,
+        "would not go back": verb == "rollback" and found.old.value == found.before.value,
+    }
+    return any(applies and words in found.new.said for words, applies in causes.items())
+
+
+def _put_keeps_a_start_time(found: Difference) -> bool:
+    if not isinstance(found, InStore) or found.old.value != found.new.value:
+        return False
+    since = itertools.dropwhile(lambda each: "--not-before 2098" not in each.line, found.script)
+    has_omitted_it = any(each.words[0] == "put" and "--not-before" not in each.words for each in since)
+    return has_omitted_it and found.new.files.keys() <= found.old.files.keys()
+
+
 ALLOWED: Final = (
+    Allowed(
+        "aebad735",
+        _write_that_would_lose_something_is_refused,
+        "0.11.0 dropped a field, revived grants, withdrew a value or kept a wrong one, and exited with 0.",
+    ),
+    Allowed("aebad735", _put_keeps_a_start_time, "0.11.0 cleared the validity window that a put did not name."),
     Allowed(
         "aebad735",
         _pod_that_would_lack_what_it_asks_for_is_denied,
