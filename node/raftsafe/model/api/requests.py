@@ -132,6 +132,14 @@ _BlankFields = Annotated[
         hint='for example, ["password"]',
     ),
 ]
+_AllowSuspicious = Annotated[
+    bool,
+    about(
+        "Store the values even if they look unusable, such as a placeholder, ciphertext, a certificate without its "
+        "key, or an empty value in place of a stored one.",
+        hint="true: the values are right as they are",
+    ),
+]
 
 
 def check_grants(grants: tuple[str, ...] | None) -> None:
@@ -189,8 +197,8 @@ def _check_complete_fields(fields: Mapping[str, object], attributes: Attributes)
 
 class Put(Request, Attributes, frozen=True, kw_only=True):
     """A new version of a secret. Workloads get it only from `not_before_ms` until `expires_ms`, which must not be in
-    the past. Omitted attributes are cleared, except `applier` and `always_canary`. The store draws new values for the
-    fields in `generate`."""
+    the past. It has only the fields that are given, and those in `generate`, for which the store draws new values.
+    Omitted attributes are unchanged, and null clears one."""
 
     fields: Annotated[
         Values,
@@ -204,14 +212,17 @@ class Put(Request, Attributes, frozen=True, kw_only=True):
     keep_window: Annotated[
         bool,
         about(
-            "Keep the bounds of the validity window that are omitted.",
-            hint="true: an omitted bound is unchanged",
+            "If a version waits for its canary or applier, take omitted bounds of the validity window from that one, "
+            "and not from the version that pods have.",
+            hint="true: an omitted bound is that of the newest version",
         ),
     ] = False
+    keep_fields: Annotated[bool, about("Refuse the request if it would remove a field.")] = False
     canary: _Canary = False
     blank_fields: _BlankFields = ()
     pause: _Pause = False
     no_canary: _NoCanary = False
+    allow_suspicious: _AllowSuspicious = False
 
     def check(self) -> None:
         _check_pause(self)
@@ -243,6 +254,7 @@ class Patch(Request, Attributes, frozen=True, kw_only=True):
     resume: Annotated[bool, about("Let a paused canary continue. Nothing else may change.")] = False
     unchecked: _Unchecked = ()
     no_canary: _NoCanary = False
+    allow_suspicious: _AllowSuspicious = False
 
     def check(self) -> None:
         _check_pause(self)
@@ -281,10 +293,15 @@ class Declared(Request, Attributes, frozen=True, kw_only=True):
         _FIELDS,
         about("All its fields: name -> the output of `safe seal` for this secret and field."),
     ] = {}
+    imported: Annotated[
+        bool,
+        about("The fields are a copy of a Kubernetes Secret. Refuse it if it would revert a change that is no import."),
+    ] = False
     grants: _NewGrants = None
     canary: _Canary = False
     blank_fields: _BlankFields = ()
     pause: _Pause = False
+    allow_suspicious: _AllowSuspicious = False
 
     def check(self) -> None:
         _check_pause(self)

@@ -12,9 +12,7 @@ CANARY_ONLY_MARKS: Final = ("undone", "superseded")
 def default_version(history: History, *, with_grants: bool) -> Version:
     """Return the newest older version that all pods have had, even if it has the same value. Raises Rejected.
 
-    A pipeline may write its value at every run, and roll back when a run fails. The last different value may then have
-    been retired long ago. While a canary runs or after its undo, the result is the version before it. `with_grants`
-    affects only a hint.
+    While a canary runs or after its undo, the result is the version before it. `with_grants` affects only a hint.
     """
     name = history.name
     older = history.versions[1:]
@@ -40,11 +38,3 @@ def default_version(history: History, *, with_grants: bool) -> Version:
         hint += " --with-grants" if with_grants or chosen.before_restore else ""
         raise Rejected(message, code="conflict", hint=hint)
     return chosen
-
-
-def last_different(history: History) -> Version | None:
-    """Return the newest older version that all pods have had with another value, unless it was deleted."""
-    settled = (version for version in history.versions[1:] if version.mark not in CANARY_ONLY_MARKS)
-    repeats = [version.version for version in history.versions if version.repeated]
-    found = next((version for version in settled if version.version < min(repeats, default=0)), None)
-    return found if found and found.mark != "deleted" else None

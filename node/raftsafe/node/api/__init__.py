@@ -6,9 +6,11 @@ admin_api.py  has what all handlers share; interfaces.py declares what they need
 secrets.py    writes one secret; apply.py writes many, and rotate.py rotates one
               batch_rights.py checks the permissions for the secrets of an apply
               comparison.py tells a preview which fields would stay the same
+              refusals.py refuses values that are certain to be unusable
               always_canary.py adds the canary that a secret requires
               declarations.py refuses what a SafeSecret would revert, as reverts.py decides
               comebacks.py decides which earlier values an apply brings back
+              side_effects.py and rollbacks.py refuse what would not do what its author meant
 values.py     decrypts stored values; secret_reads.py and views.py serve only metadata
               authorship.py and version_changes.py tell who wrote each version, and what it changed
               canary_views.py shows a canary's plan and verdict

@@ -19,7 +19,7 @@ from raftsafe.model.api.routes import UPDATE_CLUSTER
 from raftsafe.model.errors import LOCAL_READ, Rejected, Retry
 from raftsafe.model.levels import LOWEST_WRITABLE
 from raftsafe.model.quota import OWN
-from raftsafe.node.api import audit, auth, cleanups, context, declarations, problems
+from raftsafe.node.api import audit, auth, authorship, cleanups, context, declarations, problems, side_effects
 from raftsafe.node.api.idempotency import IdempotencyKeys
 from raftsafe.node.api.interfaces import Services
 from raftsafe.node.api.limits import MAX_REQUESTS, RequestLimits
@@ -270,7 +270,7 @@ class AdminApi:
         store = self.services.store
         await self.require_writable()
         data = encode(command, store.level)
-        await self.refuse_reverted(command)
+        await self.check_outcome(command)
         if (
             # Concurrent large changes count towards pacing, unless there is no other namespace to delay.
             len(data) >= SLOT_BYTES
@@ -287,9 +287,14 @@ class AdminApi:
         cleanups.mark(result, command, in_cleanup)
         return result
 
-    async def refuse_reverted(self, command: commands.Command) -> None:
-        """Raise Rejected if a SafeSecret would revert the command. Raises Retry."""
-        if specs := await declarations.find_specs(self.services, context.current().action, command):
+    async def check_outcome(self, command: commands.Command) -> None:
+        """Raise Rejected if the command has a harmful side effect, or a SafeSecret would revert it. Raises Retry."""
+        action = context.current().action
+        if side_effects.are_possible(self.services.store, action, command):
+            await self.wait_until_current()
+            is_safesecret = authorship.is_safe_control(command.actor, self.services.settings.namespace)
+            side_effects.refuse(self.services.store, command, is_safesecret=is_safesecret)
+        if specs := await declarations.find_specs(self.services, action, command):
             await self.wait_until_current()
             declarations.refuse_reverted(self.services, command, specs)
 

@@ -48,7 +48,7 @@ def describe(secret: str, stored: str) -> Author | UnsetType:
     """Return the author of a version of `secret`. It can be of any namespace, so responses must use privacy.py."""
     if not stored:
         return UNSET
-    kind, _, name = stored.partition(":")
+    kind, name = authors.kind_and_name(stored)
     if stored == authors.SAFESECRET:
         name = secret
     elif kind == "user" and name.startswith(_SERVICE_ACCOUNT):

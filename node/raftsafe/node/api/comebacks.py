@@ -1,15 +1,16 @@
 """Decides from a secret's history which of its earlier values an apply brings back. Pure.
 
-A generated value comes back with its field. A value that a user has replaced does not come back from a SafeSecret,
-because it may have leaked. The history is the only memory of both, so they hold at every storage level that records
-authors, and for a SafeSecret that has been recreated.
+A generated value comes back with its field. A value that a user has replaced does not come back from a SafeSecret or
+with the import of a Kubernetes Secret, because it may have leaked. The history is the only memory of both, so they hold
+at every storage level that records authors, and for a SafeSecret that has been recreated.
 """
 
-from collections.abc import Callable, Collection, Sequence, Set
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from raftsafe.model import shell
+from raftsafe.model import shell, suspicious
 from raftsafe.model.errors import DOCS, Rejected
 from raftsafe.node.api.reverts import Fields, is_equal
 from raftsafe.node.store import authors
@@ -38,12 +39,67 @@ def generated_values(record: Record, fields: Collection[str], decrypt: Decrypt, 
     return found
 
 
+class _Replaced(NamedTuple):
+    field: str
+    holder: int
+    """The last version that had the declared value."""
+    replacement: int
+
+
 def refuse_replaced(record: Record, values: Fields, decrypt: Decrypt) -> None:
-    """Raise Rejected if a user has replaced one of these values, and nobody has written it again since."""
+    """Raise Rejected if a user has replaced one of a SafeSecret's values, and nobody has written it again since."""
+    if replaced := _find_replaced(record, values, decrypt, authors.is_user):
+        raise Rejected(
+            f"sealed.{replaced.field} has a value that may have leaked, because a user replaced it in version "
+            f"{replaced.replacement} of {record.name}",
+            hint="seal the present value or a new one; if the old value is safe, `safe rollback "
+            f"{shell.names(record.name)} --to {replaced.holder}` brings it back: see {DOCS}/git.md#in-an-emergency",
+        )
+
+
+def refuse_outdated_import(record: Record, values: Fields, decrypt: Decrypt | None) -> None:
+    """Raise Rejected if the import of a Kubernetes Secret would revert a change that no import has made.
+
+    So a pipeline that only applies manifests can go back and forth. Without `decrypt`, no value is compared.
+    """
+    if cause := _why_outdated(record, values, decrypt):
+        remedy = "leave this Secret out, as with `kubectl get secret OTHER -o yaml`, or update it first"
+        raise suspicious.refusal(record.name, cause, remedy)
+
+
+def _why_outdated(record: Record, values: Fields, decrypt: Decrypt | None) -> str:
+    if record.attributes.patterns and not record.deleted:
+        return "the store generates its values, and importing the Kubernetes Secret would end that"
+    if decrypt is None:
+        return ""
+    declared = dict.fromkeys(dict(record.fields)) | dict(values)  # None stands for a field that the import removes
+    if replaced := _find_replaced(record, declared, decrypt, lambda author: not authors.is_import(author)):
+        return f"the Kubernetes Secret would undo the change of {replaced.field} in version {replaced.replacement}"
+    if _may_have_forgotten_import(record) and _differing(record, declared, decrypt):
+        return "it differs from the Kubernetes Secret, and no import is among its recent changes"
+    return ""
+
+
+def _may_have_forgotten_import(record: Record) -> bool:
+    versions = (*record.history, record.content())
+    is_complete = (
+        versions[0].created_ms == record.created_ms and len(versions) == record.version - versions[0].version + 1
+    )
+    return not is_complete and not any(authors.is_import(version.author) for version in versions)
+
+
+def _differing(record: Record, values: Mapping[str, bytes | None], decrypt: Decrypt) -> dict[str, bytes | None]:
     current = decrypt(record.content()) or {}
-    changed = {field: value for field, value in values.items() if not is_equal(value, current.get(field))}
+    return {field: value for field, value in values.items() if not is_equal(value, current.get(field))}
+
+
+def _find_replaced(
+    record: Record, values: Mapping[str, bytes | None], decrypt: Decrypt, outranks: Callable[[str], bool]
+) -> _Replaced | None:
+    """Return the first of these values that was replaced by an author who `outranks` their declaration."""
+    changed = _differing(record, values, decrypt)
     if not changed:
-        return
+        return None
     versions = _with_true_authors([*record.history, record.content()])
     holders: dict[str, set[int]] = {field: set() for field in changed}
     for version in versions:
@@ -52,8 +108,9 @@ def refuse_replaced(record: Record, values: Fields, decrypt: Decrypt) -> None:
             if is_equal(value, stored.get(field)):
                 holders[field].add(version.version)
     for field in sorted(changed):
-        if replaced := _replaced_by_user(versions, holders[field]):
-            raise _refusal(record.name, field, *replaced)
+        if replaced := _last_replacement(versions, holders[field], outranks):
+            return _Replaced(field, *replaced)
+    return None
 
 
 def _with_true_authors(versions: Sequence[Version]) -> list[Version]:
@@ -67,32 +124,25 @@ def _with_true_authors(versions: Sequence[Version]) -> list[Version]:
     return credited
 
 
-def _replaced_by_user(versions: Sequence[Version], holders: Set[int]) -> tuple[Version, Version] | None:
-    """Return the last of the `holders` of a value and the version that replaced it, if a user wrote that."""
+def _last_replacement(
+    versions: Sequence[Version], holders: Set[int], outranks: Callable[[str], bool]
+) -> tuple[int, int] | None:
+    """Return the last of the `holders` of a value and the version that replaced it, if its author `outranks`."""
     holder = None  # the version that has the value, until another one replaces it
     replaced = None
     for version in versions:
         if version.mark == UNDONE:
             continue
-        is_by_user = authors.is_user(version.author)
         if version.version in holders:
             holder = version
-            if is_by_user or version.author == authors.SAFESECRET:  # a copy by the store is nobody's decision
+            # A copy by the store is nobody's decision.
+            if authors.is_user(version.author) or version.author == authors.SAFESECRET:
                 replaced = None
-        elif holder is not None and is_by_user:
-            replaced = holder, version
+        elif holder is not None and outranks(version.author):
+            replaced = holder.version, version.version
             holder = None
         elif version.mark != SUPERSEDED:
             holder = None
         if version.access is not None:  # a restore wrote the next version, under its author in the backup
             holder = None
     return replaced
-
-
-def _refusal(name: str, field: str, version: Version, replacement: Version) -> Rejected:
-    return Rejected(
-        f"sealed.{field} has a value that may have leaked, because a user replaced it in version "
-        f"{replacement.version} of {name}",
-        hint=f"seal the present value or a new one; if the old value is safe, `safe rollback {shell.names(name)} --to "
-        f"{version.version}` brings it back: see {DOCS}/git.md#in-an-emergency",
-    )

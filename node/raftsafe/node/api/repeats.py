@@ -115,7 +115,7 @@ def without_needless_canary(record: Record | None, put: commands.Put, is_same: I
 
 
 def _asks_for_canary(record: Record, put: commands.Put) -> bool:
-    return put.canary and not (record.deleted or put.defect) and put.if_version in (None, record.version)
+    return put.canary and not record.deleted and put.if_version in (None, record.version)
 
 
 def _has_settings_of(record: Record, put: commands.Put) -> bool:

@@ -4,9 +4,9 @@ Checks that depend on stored data are made by the store, in log order.
 
 `store.answered(rid)` is the result of an earlier attempt of the same request, or None if the store has seen none.
 
-A deleted secret counts as version 0 for `if_version`. A put or an apply brings it back with the next version number. It
-can also be undeleted, purged or lose grants, and any other change gets 410. A put rejects an expiry time in the past,
-which a patch and an apply accept.
+A deleted secret counts as version 0 for `if_version`. A put or an apply brings it back with the next version number,
+if it names its grants (side_effects.py). It can also be undeleted, purged or lose grants, and any other change gets
+410. A put rejects an expiry time in the past, which a patch and an apply accept.
 """
 
 import functools
@@ -17,7 +17,7 @@ from typing import NamedTuple
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from raftsafe.model import patterns
+from raftsafe.model import kept, patterns
 from raftsafe.model.api import requests, routes, way_back
 from raftsafe.model.api.answers import UNDONE_BY
 from raftsafe.model.api.answers_changes import Granted, Written
@@ -25,9 +25,8 @@ from raftsafe.model.api.queries import DeleteQuery
 from raftsafe.model.api.requests import Nothing
 from raftsafe.model.attributes import NONE, ONLY_APPLIER_KEPT, WINDOW_KEPT, Attributes
 from raftsafe.model.errors import DECIDE_ANEW, Rejected, Retry
-from raftsafe.node.api import always_canary, auth, blank_fields, content_checks, context, repeats, secret_reads, values
+from raftsafe.node.api import always_canary, auth, context, refusals, repeats, rollbacks, secret_reads, values
 from raftsafe.node.api.admin_api import AdminApi, Call
-from raftsafe.node.certificates import checks
 from raftsafe.node.store import canary_requirement, commands, effects
 from raftsafe.node.store.commands import Origin
 from raftsafe.node.store.records import Record, Version
@@ -44,17 +43,43 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
     origin = api.origin(call)
     await _require_update_unless_new(api, call.name, call.body.if_version, origin["rid"])
     # A plain put does not wait for the local copy. If that has missed the need for a canary, the store refuses the put.
-    if isinstance(call.body.always_canary, bool) or canary_requirement.is_protected(store.get(call.name)):
+    if _depends_on_stored(store.get(call.name), call.body):
         await api.wait_until_current()
     record = store.get(call.name)
     call.body = always_canary.with_setting(record, call.body, store.level)
     adds_canary = always_canary.lacks_canary(record, call.body, commands.time_ms(origin))
     if adds_canary:
         call.body = replace(call.body, canary=True)
+    if record is not None and not record.deleted:
+        if call.body.keep_fields and store.answered(origin["rid"]) is None:
+            kept.check_fields(
+                call.name, dict(record.fields), record.attributes, {*call.body.fields, *call.body.patterns}
+            )
+        call.body = _with_kept_settings(record, call.body)
     answer = await _put(api, call, origin, record, adds_canary=adds_canary)
     if adds_canary and answer.version > 1:  # the retry of a put that created the secret finds a record too
         return always_canary.with_warning(answer)
     return answer
+
+
+def _depends_on_stored(record: Record | None, body: requests.Put) -> bool:
+    if body.keep_fields or isinstance(body.always_canary, bool):
+        return True
+    return record is not None and (record.attributes is not NONE or record.verified or record.differs_by_pod)
+
+
+def _with_kept_settings(record: Record, body: requests.Put) -> requests.Put:
+    """Return the put with the rotation settings and the validity window that it omits."""
+    if record.attributes is NONE and not record.differs_by_pod:  # the common case
+        return body
+    is_first = record.settled().deleted  # it is on trial after a deletion, which has ended the older settings
+    base = record if body.canary or is_first else record.settled()
+    change = kept.rotation_settings(base.attributes, body, body.fields)
+    if record.differs_by_pod and not body.keep_window:
+        # The put discards the version that waits, so it must not wait for the start time of that one.
+        not_before_ms, expires_ms = (record if is_first else record.released()).attributes.window
+        change = change.over(Attributes(not_before_ms=not_before_ms, expires_ms=expires_ms))
+    return replace(body, keep_window=True, **change.given())
 
 
 async def _put(
@@ -68,19 +93,15 @@ async def _put(
         context.current().grants[name] = {"set": body.grants}
     await values.require_right_for_applier(api, name, body)
     _reject_if_expired(api, body, origin)
-    # A blank field must not replace a value. That cannot happen in a put that only creates, or in a retry.
-    if body.blank_fields and body.if_version != 0 and api.services.store.answered(origin["rid"]) is None:
-        await api.wait_until_current()
-        blank_fields.check(api.services.store.get(name), body, functools.partial(values.decrypt_version, api, name))
-    if body.canary:  # a comparison with an outdated version must not undo it
+    if body.canary or refusals.may_refuse(body):  # both compare the value with the stored one
         await api.wait_until_current()
     attributes = _attributes_to_write(body)
-    is_retry = api.services.store.answered(origin["rid"]) is not None
-    findings = await values.check_write(api, name, body.fields, attributes, commands.time_ms(origin))
-    findings += values.check_passwords(api, name, body.fields)
+    if api.services.store.answered(origin["rid"]) is None:  # a retry gets its first result
+        await values.check_write(api, name, body, body.fields, attributes, commands.time_ms(origin))
+    warnings = values.check_passwords(api, name, body.fields)
     if (body.overlap and body.applier) or ((body.overlap or body.canary) and await _has_applier(api, name)):
-        answer = await _put_with_overlap(api, call, findings, adds_canary=adds_canary)
-        return content_checks.with_warnings(answer, findings)
+        answer = await _put_with_overlap(api, call, adds_canary=adds_canary)
+        return values.with_warnings(answer, warnings)
     command = api.sealed_put(
         origin,
         name,
@@ -94,13 +115,10 @@ async def _put(
         command = always_canary.part_with_reasons(replace(command, pause=body.pause), record, body, added=adds_canary)
     elif canary_requirement.is_protected(record):  # its value has expired
         command = canary_requirement.built_from(record, command)
-    command = content_checks.mark_defects(command, findings, body.fields)
     requests.check_grants(body.grants)
     del body  # see `_commit_put`
     answer = await _commit_put(api, call, command)
-    if is_retry:  # the fields were compared with those that the first attempt stored
-        findings = await values.check_stored(api, name, answer.version, attributes)
-    return content_checks.with_warnings(answer, findings)
+    return values.with_warnings(answer, warnings)
 
 
 async def _commit_put(api: AdminApi, call: Call[requests.Put, Nothing], command: commands.Put) -> Written:
@@ -139,9 +157,9 @@ async def _with_missed_canary(api: AdminApi, put: commands.Put) -> commands.Put 
 
 
 def _attributes_to_write(body: requests.Put) -> Attributes:
-    """Return the attributes that a put writes.
+    """Return the attributes that a put writes, once it has those that it keeps (`_with_kept_settings`).
 
-    Those that it omits are cleared, except the applier, `always_canary`, and with `keep_window` the validity window.
+    Any others are cleared, except the applier, `always_canary`, and with `keep_window` the validity window.
     """
     if body.keep_window:
         return body.over(WINDOW_KEPT)
@@ -154,9 +172,7 @@ async def _has_applier(api: AdminApi, name: str) -> bool:
     return record is not None and bool(record.attributes.applier)
 
 
-async def _put_with_overlap(
-    api: AdminApi, call: Call[requests.Put, Nothing], findings: list[checks.Finding], *, adds_canary: bool
-) -> Written:
+async def _put_with_overlap(api: AdminApi, call: Call[requests.Put, Nothing], *, adds_canary: bool) -> Written:
     """Put a secret that has or gets an applier, without invalidating the values that applications still use.
 
     A plain put would drop those values. This one goes through the editor (node/writes/editor.py), which decrypts the
@@ -183,8 +199,7 @@ async def _put_with_overlap(
         action = Action.PUT_CANARY if body.canary or added else Action.PUT
         editor = api.editor(origin, name, body.grants, body.pause)
         command = editor.command(record, action, replace_contents, body.if_version)
-        marked = content_checks.mark_defects(command, findings, body.fields)
-        return guard.adjust(always_canary.with_reasons(marked, record, body, added=added))
+        return guard.adjust(always_canary.with_reasons(command, record, body, added=added))
 
     guard = values.RepeatGuard(api, name)
     return guard.report(await api.edit(call, build_command, body.if_version))
@@ -272,7 +287,7 @@ async def rollback(api: AdminApi, call: Call[requests.Rollback, Nothing]) -> Wri
     if call.body.with_grants:
         await auth.require(api.services, routes.UPDATE_GRANT, name)
     await api.wait_until_current()
-    body = _resolve_rollback(api, name, call.body)
+    body = _resolve_rollback(api, name, call.body, origin)
     if body.with_grants and (old := api.get_record(name).find(body.to)) is not None and old.access is not None:
         ctx = context.current()
         ctx.grants[name] = {"set": old.access.grants}
@@ -300,12 +315,15 @@ class _Rollback(NamedTuple):
     with_grants: bool
 
 
-def _resolve_rollback(api: AdminApi, name: str, body: requests.Rollback) -> _Rollback:
+def _resolve_rollback(api: AdminApi, name: str, body: requests.Rollback, origin: Origin) -> _Rollback:
     """Choose the version if the request names none, and guard against a write that comes first. Raises Rejected."""
     if body.to is not None:
         return _Rollback(body.to, body.if_version, body.with_grants)
     record = api.get_record(name, include_deleted=True)
     chosen = way_back.default_version(secret_reads.history_of(api, record), with_grants=body.with_grants)
+    is_retry = api.services.store.answered(origin["rid"]) is not None
+    if not (body.with_grants or is_retry) and body.if_version in (None, record.version):
+        rollbacks.check_goes_back(record, chosen.version, functools.partial(values.fields_to_compare, api, name))
     return _Rollback(chosen.version, body.if_version or record.version, body.with_grants)
 
 

@@ -26,6 +26,8 @@ ROTATION: Final = "rotation:"
 AUTOMATIC_UNDO: Final = "undo:"
 NODE_PREFIX: Final = "node "
 """Begins the actor of a command that a store node proposes on its own."""
+_IMPORT: Final = " (import)"
+"""Follows the user who imported a Kubernetes Secret. A suffix needs no storage level, unlike a new kind or column."""
 _ELLIPSIS: Final = "..."
 
 
@@ -35,6 +37,20 @@ def of_write(actor: str) -> str:
     if actor.startswith(NODE_PREFIX):
         return SCHEDULE
     return _shortened(f"user:{actor}")
+
+
+def of_import(actor: str) -> str:
+    """Return the author of a version that is a copy of a Kubernetes Secret."""
+    return _shortened(of_write(actor) + _IMPORT)
+
+
+def is_import(author: str) -> bool:
+    return author.endswith(_IMPORT)
+
+
+def kind_and_name(author: str) -> tuple[str, str]:
+    kind, _, name = author.removesuffix(_IMPORT).partition(":")
+    return kind, name
 
 
 def is_user(author: str) -> bool:

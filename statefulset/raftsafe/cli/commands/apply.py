@@ -1,7 +1,6 @@
 """`safe apply -f FILE`: create or update secrets as a file declares them, or preview that.
 
-A *batch* is the secrets of one atomic request. A *blank* field has no value in its file, as when a template variable
-was not set. The store reports `untried` if it skipped a canary, and `undone` if it rolled it back at once. The result
+A *batch* is the secrets of one atomic request. The store reports `untried` if it skipped a canary. The result
 `updated` means a new version, and `changed` means that only grants or attributes changed.
 """
 
@@ -11,12 +10,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
+from msgspec.structs import replace
 
 from raftsafe.cli import (
     answers,
     arguments,
     batches,
-    blank_fields,
     effects,
     following,
     options,
@@ -67,9 +66,16 @@ MAX_NAMES_SHOWN = 10
 @click.option(
     "-n", "--namespace", type=arguments.NAMESPACE, help="The namespace for Kubernetes Secrets that specify none."
 )
+@options.allow_suspicious_option
 @options.name_json_and_timeout
 def apply(
-    paths: tuple[Path, ...], dry_run: bool, dry_run_client: bool, namespace: str | None, as_json: bool, timeout: float
+    paths: tuple[Path, ...],
+    dry_run: bool,
+    dry_run_client: bool,
+    namespace: str | None,
+    as_json: bool,
+    timeout: float,
+    allow_suspicious: bool,
 ) -> None:
     """Create or update the secrets that a YAML or JSON file declares.
 
@@ -86,6 +92,7 @@ def apply(
           always-canary: yes               as with `safe put --always-canary`; default: unchanged
           canary: true                     as with `safe put --canary`
           pause: true                      and with --pause
+          allow-suspicious: true           as with --allow-suspicious, which here also accepts "" in place of a value
         payments/token:
           value: s3cret                    short for a single field named value
 
@@ -105,6 +112,8 @@ def apply(
     from it.
     """
     secrets = apply_files.read_secrets(paths, namespace or "")
+    if allow_suspicious:
+        secrets = [replace(secret, allow_suspicious=True) for secret in secrets]
     secret_batches = batches.split(secrets)
     if len(secret_batches) > 1:
         output.note(
@@ -120,7 +129,6 @@ def apply(
 def _run_preview(secrets: list[Declared], timeout: float, *, ask_store: bool, as_json: bool) -> None:
     """Show what an apply would change. With `ask_store`, the store runs its checks in a dry run too."""
     with options.client(timeout) as client:
-        secrets = blank_fields.check_declared(client, secrets, preview=True, ask_store=ask_store)
         predicted = _check_with_store(client, batches.split(secrets), dry_run=True) if ask_store else None
         _show_preview(client, secrets, predicted, as_json)
 
@@ -135,8 +143,6 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
         return
     client = click.get_current_context().with_resource(options.client(timeout))
     old_store.refuse_for_patterns(client, (each for secret in secrets for each in secret.patterns.values()))
-    if any(secret.blank_fields for secret in secrets):
-        secret_batches = batches.split(blank_fields.check_declared(client, secrets, preview=False, ask_store=True))
     if len(secret_batches) > 1:
         _check_with_store(client, secret_batches, dry_run=False)
     report = Report(client)

@@ -4,6 +4,7 @@
 """
 
 import functools
+import sys
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -22,13 +23,15 @@ from raftsafe.cli.input.fields import (
     describe_sizes,
     source_options,
 )
-from raftsafe.client import attributes, old_store
+from raftsafe.client import allowing, attributes, old_store
 from raftsafe.client.advice.write import Write
 from raftsafe.client.errors import REFUSED, ClientError, Tolerating, usage
+from raftsafe.model import kept
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import Written
 from raftsafe.model.attributes import Attributes
+from raftsafe.model.errors import EMPTY_VALUE, Rejected
 from raftsafe.model.grants import uncovered
 from raftsafe.sidecar.wire import names
 from raftsafe.terminal import output
@@ -42,13 +45,30 @@ MAX_NAMES_SHOWN = 5
 """The number of workloads that one message names."""
 
 
-def _read_if_visible(client: Client, name: str) -> Secret | None:
-    """Return the stored secret; None if it does not exist, or if the user may write but not read. Raises
-    ClientError.
-    """
-    with Tolerating("forbidden", "not_found"):
-        return answers.read_before_change(client, name)
-    return None
+def _read_if_visible(client: Client, name: str) -> tuple[Secret | None, bool]:
+    """Return the stored secret if there is one, and whether the user may know that. Raises ClientError."""
+    with Tolerating("forbidden"):
+        with Tolerating("not_found"):
+            return answers.read_before_change(client, name), True
+        return None, True
+    return None, False
+
+
+def _require_fields_kept(stored: Secret | None, sources: Sources) -> None:
+    """Raise ClientError if the put would remove a field, as when it was meant to change only one."""
+    if stored is None or stored.deleted or _declares_whole_secret(sources):
+        return
+    written = {*sources.fields, *dict(sources.from_files), *dict(sources.generate)}
+    if not sources.fields and (sources.file is not None or sources.generate_default or not written):
+        written.add(names.PLAIN_FIELD)
+    try:
+        kept.check_fields(stored.name, (field.name for field in stored.fields), stored, written)
+    except Rejected as error:
+        raise ClientError(error.message, code=error.code, exit_code=REFUSED, hint=error.hint) from None
+
+
+def _declares_whole_secret(sources: Sources) -> bool:
+    return bool(sources.from_envs or sources.from_jsons or sources.from_dirs)
 
 
 def _require_grants_kept(name: str, stored: Secret | None, grants: Sequence[str]) -> None:
@@ -103,6 +123,7 @@ def _note_canary(client: Client, write: Write, answer: Written, *, with_plan: bo
 @click.command("put", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
 @options.secret_argument
 @source_options
+@options.allow_suspicious_option
 @options.grants_option("Grant it to this workload. Repeatable: list every workload. Default: the grants are unchanged.")
 @click.option(
     "--if-version",
@@ -111,7 +132,7 @@ def _note_canary(client: Client, write: Write, answer: Written, *, with_plan: bo
     help="Only if the current version is N; 0: only if it does not exist yet.",
 )
 @times.attribute_options
-@click.option("--keep-window", is_flag=True, help="Keep the bounds of the validity window that are not given.")
+@click.option("--keep-window", is_flag=True, hidden=True)
 @options.canary_option
 @options.no_canary_option
 @options.pause_option
@@ -127,6 +148,7 @@ def put(
     timeout: float,
     pause: bool = False,
     no_canary: bool = False,
+    allow_suspicious: bool = False,
     **sources: Any,
 ) -> None:
     """Create a secret, or replace all its fields with a new version.
@@ -143,8 +165,9 @@ def put(
       safe put web/tls --from-file tls.crt=c.pem --from-file tls.key=k.pem --for web/nginx --expires 90d
       safe put web/env --from-env-file .env              one field for each line
 
-    Without --not-before and --expires the new version is always valid; --keep-window keeps the previous validity
-    window. An empty value is refused without --allow-empty, because it usually comes from a command that failed.
+    It removes a field only if a .env file, a JSON file or a directory gives the whole secret. To change or remove one
+    field, use `safe patch`. Grants, rotation and the validity window stay as they are, unless an option changes them.
+    An empty value is refused without --allow-empty, because it usually comes from a command that failed.
 
     If a workload has `raftsafe.io/verify`, one pod tries the value first. The command then follows that canary, and
     exits with 0 if the value has passed, with 1 if it was undone, and with 3 if it is still waiting or nothing has
@@ -156,36 +179,39 @@ def put(
     _check_canary_options(canary=canary, pause=pause, no_canary=no_canary)
     # Create the client before the prompt, so that nobody types a value and then learns that a setting is missing.
     client = click.get_current_context().with_resource(options.client(timeout))
-    stored = _read_if_visible(client, name) if grants else None
+    read_once = functools.cache(functools.partial(_read_if_visible, client, name))
+    stored = read_once()[0] if grants else None
     _require_grants_kept(name, stored, grants)
     # Only a replaced value can be missed by workloads, so a new secret starts no search for them.
     is_new = if_version == 0 or (grants and stored is None)
     report = Report(client, "" if is_new else name)
-
-    @functools.cache
-    def read_once() -> Secret | None:
-        """Return the secret for the warnings, with at most one more request."""
-        return stored if grants else write_warnings.read_for_put(client, name)
-
+    given = Sources(**sources)
     named = _named_fields(sources)
-    if named:  # warn before the prompt, where the user can still stop
-        is_tried = _will_be_tried(read_once(), change, canary=canary, no_canary=no_canary)
-        report.check_fields(read_once(), named, canary=is_tried)
-    values = FieldValues(Sources(**sources), in_store=attributes.rotates(change))
+    if named or (sys.stdin and sys.stdin.isatty()):  # refuse and warn before the prompt, where the user can still stop
+        stored, _ = read_once()
+        _require_fields_kept(stored, given)
+    if named:
+        report.check_fields(stored, named, canary=_will_be_tried(stored, change, canary=canary, no_canary=no_canary))
+    values = FieldValues(given, in_store=attributes.rotates(change))
+    stored, is_visible = read_once()
+    _require_fields_kept(stored, given)
     body = requests.Put(
         fields=values.data,
         grants=tuple(dict.fromkeys(grants)) or None,
         if_version=if_version,
         keep_window=keep_window,
+        keep_fields=not is_visible and not _declares_whole_secret(given),  # then only the store can tell
         canary=canary,
         pause=pause,
         no_canary=no_canary,
+        blank_fields=values.blank,
+        allow_suspicious=allow_suspicious,
         **attributes.with_patterns(change, values.patterns, canary).given(),
     )
     old_store.refuse_for_patterns(client, body.patterns.values())
-    write = Write(name, body, read_once(), values.given_patterns, allows_empty=sources["allow_empty"])
+    write = Write(name, body, stored, values.given_patterns)
     report.before([write])
-    answer = client.send(routes.PUT_SECRET, name, body)
+    answer = allowing.send(lambda put: client.send(routes.PUT_SECRET, name, put), body, _allowed(sources))
     times.note_resolved(name)
     report.after([(write, answer)])
     with following.then_follow(client, [answer]):
@@ -198,6 +224,7 @@ def put(
 @click.command("patch", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
 @options.secret_argument
 @source_options
+@options.allow_suspicious_option
 @click.option("--remove", multiple=True, metavar="FIELD", help="Remove this field. Repeatable.")
 @options.if_version_option
 @times.attribute_options
@@ -215,6 +242,7 @@ def patch(
     canary: bool = False,
     pause: bool = False,
     no_canary: bool = False,
+    allow_suspicious: bool = False,
     **sources: Any,
 ) -> None:
     """Change or remove single fields of a secret without sending the others, or change its validity window.
@@ -255,12 +283,14 @@ def patch(
         _require_generated_field(name, stored, change)
 
     body = _build_patch(values, remove, if_version, change, canary=canary, pause=pause)
-    body = replace(body, no_canary=no_canary)
+    body = replace(
+        body, no_canary=no_canary, blank_fields=values.blank if values else (), allow_suspicious=allow_suspicious
+    )
     old_store.refuse_for_patterns(client, body.patterns.values())
     generated = values.given_patterns if values else {}
-    write = Write(name, body, stored, generated, allows_empty=sources["allow_empty"])
+    write = Write(name, body, stored, generated)
     report.before([write])
-    answer = client.send(routes.PATCH_SECRET, name, body)
+    answer = allowing.send(lambda patch: client.send(routes.PATCH_SECRET, name, patch), body, _allowed(sources))
     times.note_resolved(name)
     report.after([(write, answer)])
     text = f"{effects.describe_outcome(answer)} ({_describe_patch(values, remove, change)})"
@@ -271,6 +301,11 @@ def patch(
             answers.show(answer, as_json, text)
         if body.fields:
             _note_canary(client, write, answer, with_plan=not as_json)
+
+
+def _allowed(sources: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the subcodes of the refusals that the user has waived."""
+    return (EMPTY_VALUE,) if sources["allow_empty"] else ()
 
 
 def _takes_values(sources: Mapping[str, Any], remove: Sequence[str], change: Attributes) -> bool:
@@ -294,7 +329,7 @@ def _read_for_patch(client: Client, name: str, *, in_store: bool, is_checked: bo
     if in_store:  # the request replaces all patterns, so the others must be known
         return answers.read_before_change(client, name)
     if is_checked:
-        return _read_if_visible(client, name)
+        return _read_if_visible(client, name)[0]
     return write_warnings.read_for_put(client, name)
 
 

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import click
+from msgspec.structs import replace
 
 from raftsafe.cli import answers, effects, history_columns, options, parsing, printing, prose
 from raftsafe.client.decoding import to_json
@@ -18,7 +19,6 @@ from raftsafe.client.errors import REFUSED, ClientError
 from raftsafe.model.api import queries, requests, routes, way_back
 from raftsafe.model.api.answers import History, Version
 from raftsafe.model.api.answers_changes import Written
-from raftsafe.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX
 from raftsafe.model.errors import Rejected
 from raftsafe.model.field_changes import Reading
 from raftsafe.terminal import output
@@ -292,8 +292,8 @@ def rollback(
     A canary or a rotation in progress is cancelled. If the version had other generated fields, its rotation settings
     come back with it.
 
-    `safe history` lists the versions. The default is the previous one, even if it has the same value, so a second
-    rollback undoes the first. During a canary and after its undo, it is the version before the canary. A version that
+    `safe history` lists the versions. The default is the previous one, so a second rollback undoes the first. During a
+    canary, it is the version before the canary. If pods have that value already, the command fails. A version that
     failed its canary, or was deleted, comes back only with --to.
 
     Workloads with `notify: restart` are restarted without back-off. `safe rollout status NAME --wait` waits for that.
@@ -304,17 +304,15 @@ def rollback(
     """
     with options.client(timeout) as client:
         secret_history = _read_history(client, name, needed=to is None)
-        undoes_one_step = False
+        body = requests.Rollback(to=to, if_version=if_version, with_grants=with_grants)
         if to is None:
             assert secret_history is not None
-            # if_version ensures that the secret has not changed since its history was read.
+            # The store chooses the same version, because if_version ensures that the history has not changed.
             to = _default_rollback_version(secret_history, with_grants)
-            if_version = if_version or secret_history.versions[0].version
-            undoes_one_step = _may_keep_current_value(client, secret_history, to)
+            body = replace(body, if_version=if_version or secret_history.versions[0].version)
         replaced_by_restore = (
             [version.version for version in secret_history.versions if version.before_restore] if secret_history else []
         )
-        body = requests.Rollback(to=to, if_version=if_version, with_grants=with_grants)
         try:
             answer = client.send(routes.ROLLBACK, name, body)
         except ClientError as error:
@@ -326,13 +324,6 @@ def rollback(
     restored_parts = "fields, grants and window" if with_grants else "fields"
     answers.show(answer, as_json, f"{name} is at version {answer.version}, with the {restored_parts} of version {to}")
     _note_rotation(answer)
-    if secret_history and not with_grants and _restores_same_value(secret_history, to):
-        _warn_of_same_value(secret_history, to)
-    if undoes_one_step and not answer.brought_back:
-        output.note(
-            "note: a change with overlap creates up to three versions, so the current value may be unchanged; to go "
-            f"further back, choose one from `safe history {name}` with --to"
-        )
     if to in replaced_by_restore and not with_grants:
         output.note(
             f"note: a restore replaced version {to}, and the restored grants and window still apply; to undo those "
@@ -349,22 +340,6 @@ def _explain_with_grants_error(error: ClientError, name: str, target: int, repla
     if error.code == "conflict" and replaced_by_restore and target not in replaced_by_restore:
         newest = replaced_by_restore[0]
         error.hint = f"a restore replaced version {newest}: safe rollback {name} --to {newest} --with-grants"
-
-
-def _may_keep_current_value(client: Client, secret_history: History, target: int) -> bool:
-    """Return whether the secret has overlap, and its generated values may have been current in version `target` too."""
-    if not _has_overlap(secret_history) or _has_running_canary(secret_history):
-        return False
-    try:
-        rotation = client.get(routes.GET_SECRET, secret_history.name).data.rotation
-    except ClientError:
-        return True
-    created_ms = next(version.created_ms for version in secret_history.versions if version.version == target)
-    return bool(rotation and rotation.rotated_ms <= created_ms)
-
-
-def _has_running_canary(secret_history: History) -> bool:
-    return secret_history.canary is not None and secret_history.canary.state == "running"
 
 
 def _note_rotation(answer: Written) -> None:
@@ -392,33 +367,9 @@ def _read_history(client: Client, name: str, *, needed: bool) -> History | None:
         return None
 
 
-def _has_overlap(secret_history: History) -> bool:
-    """Return whether the newest version rotates with overlap, that is, has FIELD.next and FIELD.previous."""
-    fields = {field.name for field in secret_history.versions[0].fields}
-    return any({field + NEXT_SUFFIX, field + PREVIOUS_SUFFIX} <= fields for field in fields)
-
-
 def _default_rollback_version(secret_history: History, with_grants: bool) -> int:
     """Choose the default version for a rollback. Raises ClientError."""
     try:
         return way_back.default_version(secret_history, with_grants=with_grants).version
     except Rejected as error:
         raise ClientError(error.message, code=error.code, exit_code=REFUSED, hint=error.hint) from None
-
-
-def _warn_of_same_value(secret_history: History, target: int) -> None:
-    name = secret_history.name
-    different = way_back.last_different(secret_history)
-    advice = f"see `safe history {name}`"
-    if different:
-        advice = (
-            f"if the last different value is still valid, restore it: safe rollback {name} --to {different.version}"
-        )
-    output.note(f"warning: the value is unchanged, because version {target} has the same one; {advice}")
-
-
-def _restores_same_value(secret_history: History, target: int) -> bool:
-    """Return whether the store has reported that a rollback to `target` leaves every pod with the value that it has."""
-    if _has_running_canary(secret_history):
-        return False
-    return any(version.version == target and version.repeated for version in secret_history.versions)

@@ -7,10 +7,13 @@ import time
 from collections.abc import Collection, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
+from msgspec.structs import replace
+
 from raftsafe.cli import answers, batches
 from raftsafe.cli.doctor.moves import references
 from raftsafe.cli.input import declaration, kubernetes
 from raftsafe.cli.moves.release import Release
+from raftsafe.client import allowing
 from raftsafe.client.errors import Tolerating, conflict
 from raftsafe.client.http import Client
 from raftsafe.client.tunnel import as_client_errors
@@ -21,6 +24,7 @@ from raftsafe.kube.secret_writers import Writer, is_deployed_from_git, writer_of
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import AppliedSecret
+from raftsafe.model.errors import EMPTY_VALUE, SUSPICIOUS_VALUE
 from raftsafe.model.grants import uncovered
 from raftsafe.model.kube import kube_paths
 from raftsafe.terminal import output
@@ -107,7 +111,7 @@ class Copies:
             # A Secret refers to no files. If the parser skips it, its last note says why.
             declared = list(declaration.parse_secrets(json.dumps(self.live), lambda *_: b"", notes.append))
             if declared:
-                return declared[0]
+                return replace(declared[0], imported=False)  # a move refuses any difference by itself
         raise conflict(notes[-1], "only a Secret with values can move")
 
     def check_import(self, *, has_moved: bool) -> None:
@@ -144,7 +148,9 @@ class Copies:
         added = tuple(sorted(uncovered(grants, accounts)))
         if self.stored is None:
             put = requests.Put(fields=self._declared().fields, grants=added, if_version=0)
-            self._client.send(routes.PUT_SECRET, self.name, put)
+            # The application works with these values as they are.
+            waived = (EMPTY_VALUE, SUSPICIOUS_VALUE)
+            allowing.send(lambda body: self._client.send(routes.PUT_SECRET, self.name, body), put, waived)
             output.say(f"imported {self.name}, and granted it to {', '.join(added)}")
         elif added:
             self._client.send(routes.GRANTS, self.name, requests.Grants(add=added))

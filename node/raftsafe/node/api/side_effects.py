@@ -1,0 +1,82 @@
+"""Refuses a write that would withdraw a value, hide the new one or revive grants, although it does not say so. Pure.
+
+It judges the outcome that the command would have. So one check serves a put, a patch, an apply and a SafeSecret.
+"""
+
+from typing import Final
+
+from raftsafe.model import shell
+from raftsafe.model.api import routes
+from raftsafe.model.errors import Rejected
+from raftsafe.node.store import commands
+from raftsafe.node.store.records import Record
+from raftsafe.node.store.store import Store
+
+_ACTIONS: Final = frozenset(route.action for route in (routes.PUT_SECRET, routes.PATCH_SECRET, routes.APPLY))
+
+type _Write = commands.Put | commands.PatchMeta
+
+
+def are_possible(store: Store, action: str, command: commands.Command) -> bool:
+    """Return whether the command of a request for this `action` needs `refuse`. The common write is spared its cost."""
+    return action in _ACTIONS and any(_is_at_risk(store.get(write.name), write) for write in _writes_in(command))
+
+
+def _writes_in(command: commands.Command) -> list[_Write]:
+    return [part for part in commands.parts_of(command) if isinstance(part, commands.Put | commands.PatchMeta)]
+
+
+def _is_at_risk(record: Record | None, write: _Write) -> bool:
+    if write.attributes.starts_after(write.t):
+        return True
+    return record is not None and not (record.is_valid(write.t) and record.settled().is_valid(write.t))
+
+
+def refuse(store: Store, command: commands.Command, *, is_safesecret: bool) -> None:
+    """Raise Rejected if a part of the command has such an effect. The local copy must be current."""
+    if store.answered(command.rid) is not None:  # a retry gets its first result
+        return
+    changed = store.foresee(command)  # empty if the store refuses it, whose own error then says why
+    for write in _writes_in(command):
+        before = store.get(write.name)
+        after = changed.get(write.name)
+        if before is None or after is None:
+            continue
+        _check_present_value_stays(before, after, write.t)
+        if isinstance(write, commands.Put):
+            _check_not_born_expired(before, after, write.t)
+            if not is_safesecret:  # a SafeSecret that is recreated resumes where it was
+                _check_grants_are_named(before, write)
+
+
+def _check_present_value_stays(before: Record, after: Record, now_ms: int) -> None:
+    """Only a canary or an applier makes pods keep one version while another one waits."""
+    is_in_use = bool(before.grants and after.grants) and before.released().is_valid(now_ms)
+    if is_in_use and after.released().attributes.starts_after(now_ms):
+        raise Rejected(
+            f"pods would lose {before.name} until its start time (not_before_ms)",
+            hint="write the new value at that time, or with a canary, during which pods keep the present one; to "
+            "remove the secret from pods now, revoke it",
+        )
+
+
+def _check_not_born_expired(before: Record, after: Record, now_ms: int) -> None:
+    """A past expiry that the write itself brings is its author's choice."""
+    only_removes_fields = after.untouched.bit_count() == len(after.fields)
+    is_inherited = after.attributes.end_ms in (before.attributes.end_ms, before.settled().attributes.end_ms)
+    if after.attributes.has_expired(now_ms) and is_inherited and not only_removes_fields:
+        raise Rejected(
+            f"{before.name} has expired, so no pod would get its new value",
+            hint="give the new value its own expiry time (expires_ms), or remove that time with `never` or null",
+        )
+
+
+def _check_grants_are_named(before: Record, put: commands.Put) -> None:
+    if before.deleted and before.grants and put.grants is None:
+        name = shell.names(before.name)
+        raise Rejected(
+            f"{before.name} is deleted, and its former workloads would get the new value",
+            code="deleted",
+            hint="name the workloads that get it (--for, in a file `for`, in the API grants); or first run "
+            f"`safe undelete {name}` to keep the former ones, or `safe purge {name}` to start afresh",
+        )
