@@ -10,7 +10,7 @@ may be a secret value. tests/unit/terminal/test_reader.py keeps other ways to re
 These are the limits:
 
 - A .env file: 2 MiB. A JSON file of fields: 8 MiB.
-- A file of `safe apply` or `safe doctor -f`: 64 MiB. The former can have 1,000,000 keys and values, and no YAML alias.
+- A file of `safe apply` or `safe doctor -f`: 64 MiB, and 1,000,000 keys and values with its aliases expanded.
 - One apply: 100,000 secrets, and 128 MiB of base64.
 - A backup from a pipe, which is copied to TMPDIR: 2 GiB.
 - A kubeconfig, a file that it references, or a CA file: 16 MiB. A kubeconfig can have 300,000 keys and values.
@@ -32,6 +32,7 @@ from collections.abc import Iterator
 from typing import IO, BinaryIO, Final
 
 STDIN: Final = "-"
+_PRODUCER_SECONDS: Final = 1.0
 CHUNK_BYTES: Final = 1 << 20
 """Input is read in pieces, so that memory grows with the input and not with its limit."""
 
@@ -149,20 +150,28 @@ def is_file(source: Source) -> bool:
 
 
 def ignores_stdin() -> bool:
-    """Return whether standard input is a pipe or file that nothing has read, and that has or may get data."""
+    """Return whether standard input has data that was meant for this command, and that nothing has read."""
     if STDIN in _readers or sys.stdin is None:
         return False
     try:
         descriptor = sys.stdin.fileno()
         status = os.fstat(descriptor)
-        if stat.S_ISREG(status.st_mode):
-            return os.lseek(descriptor, 0, os.SEEK_CUR) < status.st_size
-        if not stat.S_ISFIFO(status.st_mode):
+        if stat.S_ISREG(status.st_mode):  # a loop has begun to read its file
+            return status.st_size > 0 and os.lseek(descriptor, 0, os.SEEK_CUR) == 0
+        if not (stat.S_ISFIFO(status.st_mode) or stat.S_ISSOCK(status.st_mode)) or _is_input_of_parent(status):
             return False
-        # A pipe that is readable without any bytes has ended. Reading would take the input of a surrounding loop.
-        has_news = bool(select.select([descriptor], [], [], 0)[0])
-        return not has_news or any(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)))
+        # A CI job may leave a pipe open without ever writing to it, so the wait for a slow producer is short.
+        select.select([descriptor], [], [], _PRODUCER_SECONDS)
+        return any(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)))
     except OSError, ValueError:
+        return False
+
+
+def _is_input_of_parent(status: os.stat_result) -> bool:
+    """A command in a `while read` loop, or in a script that is piped to a shell, only inherits that input."""
+    try:
+        return os.path.samestat(status, os.stat(f"/proc/{os.getppid()}/fd/0"))
+    except OSError:
         return False
 
 

@@ -25,32 +25,24 @@ _DESCRIPTOR_DIRECTORIES: Final = (Path("/dev"), Path("/dev/fd"), Path("/proc/sel
 
 
 def read_secrets(paths: Sequence[Path], namespace: str) -> list[Declared]:
-    """Return the declared secrets, in the order of the files. Raises ClientError.
-
-    If two -f options declare the same secret, the later one wins. Within one -f, a duplicate is an error.
-    """
-    file_groups = [list_files(path) for path in paths]
-    has_several_files = sum(map(len, file_groups)) > 1
-    merged: dict[str, Declared] = {}
+    """Return the declared secrets, in the order of the files. Raises ClientError, also if one is declared twice."""
+    found = [file for path in paths for file in list_files(path)]
+    secrets: dict[str, Declared] = {}
     total_bytes = 0
-    for group in file_groups:
-        group_secrets: dict[str, Declared] = {}
-        for secret in (
-            secret for path in group for secret in _read_declarations(path, namespace, show_name=has_several_files)
-        ):
-            if group_secrets.setdefault(secret.name, secret) is not secret:
+    for path in found:
+        for secret in _read_declarations(path, namespace, show_name=len(found) > 1):
+            if secrets.setdefault(secret.name, secret) is not secret:
                 raise usage(f"{secret.name} is declared twice", "nothing was sent; declare it once")
             total_bytes += len(encode(secret))
-            if total_bytes > MAX_TOTAL_BYTES or len(merged) + len(group_secrets) > MAX_SECRETS:
+            if total_bytes > MAX_TOTAL_BYTES or len(secrets) > MAX_SECRETS:
                 limit = (
                     f"{MAX_TOTAL_BYTES} bytes in base64" if total_bytes > MAX_TOTAL_BYTES else f"{MAX_SECRETS} secrets"
                 )
                 hint = "nothing was sent; split it into several files, and apply each with a separate command"
                 raise files.too_large(f"the secrets are too large for one command: more than {limit}", hint)
-        if redeclared := [name for name in group_secrets if name in merged]:
-            output.note(f"note: more than one -f declares {output.few(redeclared, 5)}; the last declaration is used")
-        merged |= group_secrets
-    return list(merged.values())
+    if len(found) > 1 and not secrets:
+        raise usage("the files have no secret", declaration.FORMAT_HINT)
+    return list(secrets.values())
 
 
 def list_files(path: Path) -> list[Path]:

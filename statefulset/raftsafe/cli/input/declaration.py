@@ -129,9 +129,7 @@ def _parse_secret(number: int, name: str, spec: Any, read_file: ReadFile, note: 
     pause = _parse_flag(name, spec, "pause")
     if pause and not canary:
         raise usage(f"{name} has `pause` without a canary", "add `canary: true`")
-    change = {
-        key: _parse_attribute(name, key, spec[word]) for key, word in attributes.OPTION_NAMES.items() if word in spec
-    }
+    change = {key: _parse_attribute(name, key, spec) for key, word in attributes.OPTION_NAMES.items() if word in spec}
     declared = attributes.with_patterns(Attributes(**change), generated_patterns, canary)
     try:
         merge(WINDOW_KEPT, declared)  # only to validate the attributes as the store would
@@ -221,10 +219,11 @@ def _parse_grants(name: str, workloads: Any) -> tuple[str, ...]:
     return grants
 
 
-def _parse_attribute(name: str, key: str, text: Any) -> Any:
+def _parse_attribute(name: str, key: str, spec: dict[str, Any]) -> Any:
     """Parse the value of one attribute, such as `expires`. Raises ClientError."""
     is_time = attributes.is_time(key)
     word = attributes.OPTION_NAMES[key]
+    text = spec[word]
     # A duration is refused as a time, because it would give a different time on each run.
     if isinstance(text, str) and not (is_time and times.is_duration(text)):
         with contextlib.suppress(ValueError):
@@ -233,7 +232,8 @@ def _parse_attribute(name: str, key: str, text: Any) -> Any:
         raise usage(f"`{word}` of {name} {problem}", timestamps.ZONE_HINT)
     if is_time:
         raise usage(
-            f"`{word}` of {name} is not a time", "write 2027-01-31, 2027-01-31T12:00:00Z or never; not a duration"
+            f"`{word}` of {name} {tree.place_of(spec, word)} is not a time",
+            "write 2027-01-31, 2027-01-31T12:00:00Z or never; not a duration",
         )
     raise usage(f"`{word}` of {name} is not valid", FORMAT_HINT)
 

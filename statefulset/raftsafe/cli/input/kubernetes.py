@@ -36,7 +36,8 @@ _TYPICAL_KEYS: Final = {
     "kubernetes.io/dockerconfigjson": {".dockerconfigjson"},
 }
 """The keys that Kubernetes requires in a Secret of each type."""
-_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9.:-]{0,252}")
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9.:-]{0,252}(?<![.:-])")
+"""The kinds and names that are printed. Anything else may be a misplaced value."""
 _HINTS: Final = {
     "SafeSecret": "apply a SafeSecret to the cluster: kubectl apply -f FILE",
     "SealedSecret": "its controller has created a Secret from it: kubectl get secret NAME -o yaml | safe apply -f -",
@@ -51,7 +52,7 @@ def is_object(document: Mapping[str, Any]) -> bool:
 def is_other_kind(document: Any) -> bool:
     """Return whether it is certainly neither a Secret nor a list. An operator's own kind may be called Secret too."""
     kind = _given(document, "kind") if isinstance(document, dict) else None
-    if not isinstance(kind, str) or not kind.isalnum() or _is_list(document):
+    if not isinstance(kind, str) or not _NAME.fullmatch(kind) or _is_list(document):
         return False
     group = str(document.get("apiVersion")).rpartition("/")[0]
     return "." in group or kind.lower() not in ("secret", "secrets")
@@ -189,14 +190,21 @@ def _items(document: Mapping[str, Any]) -> list[tuple[dict[str, Any], Any]]:
 def _secret_name(number: int, secret: Mapping[str, Any], namespace: str) -> str:
     """Return NAMESPACE/NAME of a Secret. `number` is its position, for errors, and `namespace` is the value of -n.
 
-    Raises ClientError if it has no namespace, or if its namespace differs from -n.
+    Raises ClientError if it has no valid name or namespace, or if its namespace differs from -n.
     """
     secret_namespace = _given(secret["metadata"], "namespace") or namespace
     if not secret_namespace:
         raise usage(f"Secret number {number} has no namespace", "add -n NAMESPACE after the command")
     if namespace not in ("", secret_namespace):
         raise usage(f"the namespace of Secret number {number} differs from -n", "omit -n")
-    return f"{secret_namespace}/{_given(secret['metadata'], 'name') or ''}"
+    name = f"{secret_namespace}/{_given(secret['metadata'], 'name') or ''}"
+    if not names.is_secret(name) and str(secret.get("type")) not in _SKIPPED_TYPES:
+        place = tree.place_of(secret, "metadata")
+        raise usage(
+            f"the metadata {place} of Secret number {number} has no valid name and namespace",
+            "use lowercase letters, digits and -, as in `name: db`",
+        )
+    return name
 
 
 def _merge_fields(name: str, secret: Mapping[str, Any]) -> dict[str, Any]:

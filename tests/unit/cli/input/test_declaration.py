@@ -152,6 +152,7 @@ def test_a_key_pasted_into_json_keeps_its_lines():
     [
         ("secrets:\n\ta/b: {value: x}", "line 2 is indented with a tab", "spaces"),
         ("secrets:\n\u00a0 a/b: {value: x}", "line 2 has a no-break space", "quotes"),
+        ("secrets:\n  a/b:\n    value: x\n    expires: 31.01.2030", "in line 4 is not a time", "2027-01-31"),
         ("- x", "it is not a mapping", "--help"),
         ("secrets: [" + "x," * 100_001 + "]", "more than 100000 entries", "split"),
         ("secrets: " + "[" * 200, "nested more than 100 levels", "split"),

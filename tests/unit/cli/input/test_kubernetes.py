@@ -190,6 +190,7 @@ def test_kubectl_reads_these_manifests_so(text, values):
         (f"stringData: &a {{a: b}}\n---\n{HEAD}stringData: *a\n", "line 9 has an alias without an anchor"),
         (f"stringData:\n  a: #{CANARY}\n", "line 5 in the stringData of shop/db has no value"),
         ("stringData:\n  a: {file: /etc/hostname}\n", "line 5 in the stringData of shop/db is a list or a mapping"),
+        (f"data: {{a: eA==}}\n---\n{HEAD.replace('db', CANARY.upper())}", "the metadata in line 8 of Secret number 2"),
         ("data:\n  pin: 1234\n", "line 5 in the data of shop/db is a number"),
         (f"data: {{a: eA==}}\nstringdata: {{b: {CANARY}}}\n", "line 5 (`stringdata`; did you mean `stringData`?)"),
         (f"data: {{a: eA==}}\n{CANARY}: x\n", "unknown key in line 5"),
@@ -218,6 +219,8 @@ def test_other_kinds_are_named_in_one_line():
 def test_a_directory_may_have_files_without_a_secret(safe, server, tmp_path):
     (folder := tmp_path / "manifests").mkdir()
     (folder / "web.yaml").write_text(DEPLOYMENT)
+    assert safe("apply", "-f", str(folder)).code == 2
+    (folder / "worker.yaml").write_text(DEPLOYMENT)
     assert safe("apply", "-f", str(folder)).code == 2
     (folder / "db.json").write_text(AS_JSON)
     assert safe("apply", "-f", str(folder)).code == 0
