@@ -8,7 +8,7 @@ import asyncio
 import os
 import time
 
-from raftsafe.node.certificates import checks
+from raftsafe.node.certificates import checks, comparison
 
 from ..fakes.certificates import NOW_MS, issue
 
@@ -26,7 +26,7 @@ async def main() -> None:
     for name, fields in cases.items():
         started = time.process_time()
         for _ in range(ROUNDS):
-            await checks.check(fields, NOW_MS, before=fields)
+            await checks.check(fields, fields, comparison.Times(NOW_MS, NOW_MS))
         print(f"{name}: {(time.process_time() - started) / ROUNDS * 1000:.3f} ms")
 
 

@@ -11,10 +11,6 @@ SPELLINGS: Final = frozenset(("", "~", *NULL_WORDS))
 """The unquoted words that mean "no value" in YAML."""
 VALUES: Final = frozenset((*map(str.encode, SPELLINGS), *map(base64.b64decode, NULL_WORDS)))
 """What a blank field can be read as. No other value is compared, so the check cannot be used to guess a secret."""
-HINT: Final = (
-    'nothing was changed; check for a variable that is not set. For an empty value write "", and quote a word such as '
-    "null or a string that starts with #"
-)
 
 
 def validate(blank_fields: Iterable[str], fields: Mapping[str, bytes | None]) -> None:
@@ -26,6 +22,16 @@ def validate(blank_fields: Iterable[str], fields: Mapping[str, bytes | None]) ->
         )
 
 
-def refusal(name: str, field: str) -> Rejected:
-    """Build the error for a blank field that would replace a value."""
-    return Rejected(f"the field {field} of {name} is blank or null, and would replace a stored value", hint=HINT)
+def refusal(name: str, field: str, value: bytes) -> Rejected:
+    """Build the error for a blank field whose `value` would replace a stored one."""
+    if value:
+        remedy = "quote a word such as null"
+    else:
+        remedy = (
+            'for an empty value, use --allow-empty, or with `safe apply` write "" and use --allow-suspicious; quote a '
+            "string that starts with #"
+        )
+    return Rejected(
+        f"the field {field} of {name} is blank or null, and would replace a stored value",
+        hint=f"nothing was changed; check for a variable that is not set; {remedy}",
+    )

@@ -47,6 +47,10 @@ NODE_TOKEN_REJECTED: Final = "node_token_rejected"  # noqa: S105 - a code
 """The API server rejects the node's own token."""
 TOO_MANY_REVIEWS: Final = "too_many_reviews"
 """The permissions for a batch could not all be reviewed in time. The node remembers its answers for some seconds."""
+SUSPICIOUS_VALUE: Final = "suspicious_value"
+"""A put or a patch is refused unless it has `allow_suspicious`."""
+EMPTY_VALUE: Final = "empty_value"
+"""The same, and only for values that are empty or white space."""
 SUBCODES: Final = (
     LEVEL_TOO_LOW,
     UNKNOWN_QUERY,
@@ -55,6 +59,8 @@ SUBCODES: Final = (
     UNKNOWN_OUTCOME,
     NODE_TOKEN_REJECTED,
     TOO_MANY_REVIEWS,
+    SUSPICIOUS_VALUE,
+    EMPTY_VALUE,
 )
 
 

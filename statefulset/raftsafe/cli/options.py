@@ -78,6 +78,11 @@ canary_option = click.option(
 no_canary_option = click.option(
     "--no-canary", is_flag=True, help="Deliver it to all pods at once, even if a workload has `raftsafe.io/verify`."
 )
+allow_suspicious_option = click.option(
+    "--allow-suspicious",
+    is_flag=True,
+    help="Accept a value that looks unusable, such as a placeholder, ciphertext or a certificate without its key.",
+)
 pause_option = click.option(
     "--pause", is_flag=True, help="With --canary: stop at one pod of each workload, until `safe rollout resume`."
 )

@@ -31,8 +31,8 @@ class Nginx(Example):
         pair = self._authority.issue_cert(f"web.{self.namespace}.svc")
         return {"tls.crt": pair.cert_chain_pems[0].bytes().decode(), "tls.key": pair.private_key_pem.bytes().decode()}
 
-    def _put(self, fields: dict[str, str]) -> None:
-        self.safe("put", self.secret, "--from-json", "-", "--canary", stdin=json.dumps(fields))
+    def _put(self, fields: dict[str, str], *options: str) -> None:
+        self.safe("put", self.secret, "--from-json", "-", "--canary", *options, stdin=json.dumps(fields))
 
     def install(self) -> None:
         certificate, key = (trustme.Blob(text.encode()) for text in self._issue().values())
@@ -47,7 +47,7 @@ class Nginx(Example):
         return "tls.key", self._issue()["tls.key"].encode()
 
     def put_canary(self, field: str, value: bytes) -> None:
-        self._put(self._issue() | {field: value.decode()})
+        self._put(self._issue() | {field: value.decode()}, "--allow-suspicious")
 
     def rotate(self) -> None:
         fields = self._issue()

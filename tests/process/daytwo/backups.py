@@ -22,7 +22,7 @@ def prepare(scene: Scene) -> Path:
     if not key.exists():
         client = Client(scene.store.access())
         for number in range(LARGE):
-            value = base64.b64encode(bytes([number]) * SIZE).decode()
+            value = base64.b64encode(bytes([number]) * (SIZE - 1) + b"x").decode()
             client.call("PUT", f"/v1/secrets/vault/large-{number}", {"fields": {"value": value}})
         scene.safe("backup", "keygen", str(key))
     return key

@@ -1,4 +1,4 @@
-"""A YAML key without a value never replaces a stored value, and `NAME=` in a .env file does so with a warning."""
+"""A field that a file leaves empty does not replace a stored value, unless the user allows it."""
 
 import click
 import pytest
@@ -53,53 +53,36 @@ def test_apply_accepts_a_blank_with_a_note_where_nothing_is_lost(server, make_sa
 
 
 @pytest.mark.parametrize(("written", "value"), [('""', b""), ('"null"', b"null"), ('{base64: ""}', b"")])
-def test_apply_stores_a_quoted_empty_or_null_over_a_value(safe, server, written, value):
+def test_apply_stores_a_quoted_null_over_a_value_and_an_empty_string_on_request(safe, server, written, value):
     store(safe)
-    assert apply(safe, written).code == 0 and server.node.value("a/b") == {"password": value}
+    assert apply(safe, written).code == (0 if value else 1)
+    assert apply(safe, written, "--allow-suspicious").code == 0 and server.node.value("a/b") == {"password": value}
 
 
-@pytest.mark.parametrize("option", ["--dry-run", "--dry-run=client"])
-def test_a_dry_run_predicts_the_refusal(safe, option):
+def test_a_dry_run_predicts_the_refusal(safe):
     store(safe)
-    assert "would replace a stored value" in apply(safe, "null", option).error
+    assert "would replace a stored value" in apply(safe, "null", "--dry-run").error
 
 
 @pytest.mark.parametrize("command", ["put", "patch"])
-@pytest.mark.parametrize("may_read", [True, False])
-def test_a_blank_env_line_replaces_a_value_and_names_the_way_back(safe, server, make_safe, command, may_read):
+@pytest.mark.parametrize(("option", "text"), [("--from-env-file", b"password="), ("--from-json", b'{"password": ""}')])
+def test_an_empty_value_in_a_file_replaces_a_value_only_with_allow_empty(
+    safe, server, make_safe, command, option, text
+):
     store(safe)
-    user = safe if may_read else as_writer(server, make_safe)
-    result = from_env(user, command, "password=", "--json")
-    assert result.code == 0 and server.node.value("a/b") == {"password": b""}
-    [warning] = [line for line in result.error.splitlines() if "stored value of password" in line]
-    assert ("the stored value" if may_read else "any stored value") in warning
-    assert user(*warning.partition("to go back: safe ")[2].split()).code == 0
+    writer = as_writer(server, make_safe)
+    for more in ((), ("--allow-suspicious",)):
+        refused = writer(command, "a/b", option, "-", *more, stdin=text)
+        assert refused.code == 1 and "--allow-empty" in refused.error
     assert server.node.value("a/b") == {"password": STORED.encode()}
+    for more in (("--allow-empty",), ()):  # the second changes nothing
+        assert writer(command, "a/b", option, "-", *more, stdin=text).code == 0
+    assert server.node.value("a/b") == {"password": b""}
 
 
-@pytest.mark.parametrize(("line", "more"), [("password=", ("--allow-empty",)), ("other=", ())])
-def test_an_empty_value_gets_no_warning_if_it_is_allowed_or_replaces_nothing(safe, line, more):
+def test_a_new_field_may_be_empty(safe, server):
     store(safe)
-    result = from_env(safe, "patch", line, *more)
-    assert result.code == 0 and "warning" not in result.error
-
-
-def test_a_blank_env_line_warns_about_the_value_outside_a_canary(safe, server):
-    server.call(server.node.raft.raise_level())
-    store(safe)
-    for more in (("--canary",), ()):
-        assert "safe rollback a/b --to 1" in from_env(safe, "put", "password=", *more).error
-    assert "warning" not in from_env(safe, "put", "password=").error
-
-
-def test_seal_warns_about_a_blank_over_a_value_and_offline(safe, tmp_path):
-    assert "warning" not in from_env(safe, "seal", "password=").error
-    store(safe)
-    online = from_env(safe, "seal", "password=")
-    assert online.code == 0 and online.out and "replaces the stored value" in online.error
-    (tmp_path / "key").write_bytes(safe("seal", "--print-key").out)
-    offline = from_env(safe, "seal", "password=", "--sealing-key", str(tmp_path / "key"))
-    assert offline.code == 0 and "replaces any stored value" in offline.error
+    assert from_env(safe, "patch", "other=").code == 0 and server.node.value("a/b")["other"] == b""
 
 
 @pytest.mark.parametrize("fields", [{"password": b"a guess"}, {"other": b""}])

@@ -56,7 +56,7 @@ RotationDue = Annotated[Time, doc("When the schedule replaces the generated valu
 
 
 class Undone(Answer, frozen=True, kw_only=True):
-    """The write was stored as a canary and undone at once, so no pod gets it."""
+    """A node of release 0.11.0 has stored the write as a canary and undone it at once, so no pod gets it."""
 
     why: str
     version: Annotated[int, doc("The secret's version after the undo.")]
@@ -90,7 +90,7 @@ def describe_brought_back(name: str, fields: Iterable[str]) -> str:
 
 
 class ContentWarning(Answer, frozen=True, kw_only=True):
-    """A problem with a certificate, private key, JSON document or password in a write. It never quotes a value."""
+    """A remark on a write, which never quotes a value. The codes for certificates and JSON come from release 0.11.0."""
 
     code: Annotated[str, one_of(*_WARNING_CODES)]
     fields: tuple[str, ...]

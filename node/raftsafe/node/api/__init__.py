@@ -11,6 +11,7 @@ secrets.py    writes one secret; apply.py writes many, and rotate.py rotates one
               declarations.py refuses what a SafeSecret would revert, as reverts.py decides
               comebacks.py decides which earlier values an apply brings back
               side_effects.py and rollbacks.py refuse what would not do what its author meant
+              applier_settings.py and recovery_key.py refuse what would end a login, or the backups
 values.py     decrypts stored values; secret_reads.py and views.py serve only metadata
               authorship.py and version_changes.py tell who wrote each version, and what it changed
               canary_views.py shows a canary's plan and verdict

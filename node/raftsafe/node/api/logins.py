@@ -9,7 +9,6 @@ import hashlib
 from collections.abc import Callable, Iterable
 
 from raftsafe.model.api.answers_changes import BROUGHT_BACK, ContentWarning, describe_brought_back
-from raftsafe.node.certificates.findings import Finding
 from raftsafe.node.crypto.primitives import NotAuthentic
 from raftsafe.node.store import overlap
 from raftsafe.node.store.overlap import Fields
@@ -119,12 +118,12 @@ class Logins:
         except NotAuthentic:
             return set()
 
-    def check_write(self, fields: Fields) -> list[Finding]:
+    def check_write(self, fields: Fields) -> list[ContentWarning]:
         """Return the warning for a write of `fields` that brings back a password, if it does."""
         if not (names := tuple(sorted(self.brought_back(fields)))):
             return []
         message = describe_brought_back(self._record.name, names)
-        return [Finding(ContentWarning(code=BROUGHT_BACK, fields=names, message=message), is_defect=False)]
+        return [ContentWarning(code=BROUGHT_BACK, fields=names, message=message)]
 
     def _open(self, version: Version) -> Fields:
         """Return the digests of a version's values, or none if it cannot be decrypted."""

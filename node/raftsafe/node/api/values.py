@@ -7,6 +7,7 @@ from. docs/internals/auditing.md lists every place that holds plaintext; add any
 import contextlib
 import functools
 import hashlib
+from collections.abc import Sequence
 from typing import Final
 
 from msgspec import UNSET
@@ -15,20 +16,29 @@ from msgspec.structs import replace
 from raftsafe.model import patterns
 from raftsafe.model.api import routes
 from raftsafe.model.api.answers import Value
-from raftsafe.model.api.answers_changes import Written
+from raftsafe.model.api.answers_changes import AppliedSecret, ContentWarning, Written
 from raftsafe.model.api.queries import ValueQuery
 from raftsafe.model.api.requests import Nothing, Patch
 from raftsafe.model.attributes import KEPT, NONE, WINDOW_KEPT, Attributes, merge
 from raftsafe.model.errors import Rejected
-from raftsafe.node.api import always_canary, auth, blank_fields, content_checks, context, repeats, version_changes
+from raftsafe.node.api import (
+    always_canary,
+    applier_settings,
+    auth,
+    context,
+    recovery_key,
+    refusals,
+    repeats,
+    version_changes,
+)
 from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.api.logins import Logins, password_fields
-from raftsafe.node.certificates import checks
+from raftsafe.node.certificates import comparison
 from raftsafe.node.crypto.primitives import NotAuthentic
 from raftsafe.node.store import commands, proposing, quotas
 from raftsafe.node.store import findings as canary_findings
 from raftsafe.node.store.commands import Origin
-from raftsafe.node.store.records import DELETED, SUPERSEDED, UNDONE, Record, Version
+from raftsafe.node.store.records import SUPERSEDED, UNDONE, Record, Version
 from raftsafe.node.store.rules import Action
 from raftsafe.node.store.verdict import Untried
 from raftsafe.node.writes.editor import Edit, Edited, Editor, Fields, check_settings
@@ -107,10 +117,18 @@ def logins_of(api: AdminApi, record: Record) -> Logins:
     return Logins(record, functools.partial(decrypt_version, api, record.name))
 
 
-def check_passwords(api: AdminApi, name: str, supplied: Fields) -> list[checks.Finding]:
+def check_passwords(api: AdminApi, name: str, supplied: Fields) -> list[ContentWarning]:
     """Return a warning if the values that a caller has `supplied` bring back a replaced password."""
     record = api.services.store.get(name)
     return logins_of(api, record).check_write(supplied) if record is not None and password_fields(record) else []
+
+
+def with_warnings[Answer: (Written, AppliedSecret)](answer: Answer, warnings: Sequence[ContentWarning]) -> Answer:
+    """Add the warnings to a response, and their codes to its audit line."""
+    if not warnings:
+        return answer
+    context.current().changes.setdefault(answer.name, {})["warnings"] = [warning.code for warning in warnings]
+    return replace(answer, warnings=tuple(warnings))
 
 
 def fields_still_delivered(api: AdminApi, record: Record) -> dict[int, tuple[str, ...]]:
@@ -204,62 +222,67 @@ async def patch(api: AdminApi, call: Call[Patch, Nothing]) -> Written:
     name = call.name
     body = call.body
     guard = RepeatGuard(api, call.name)
-    findings: list[checks.Finding] | None = None
+    warnings: list[ContentWarning] | None = None
     adds_canary = False
 
     async def build_command(origin: Origin) -> commands.Command | None:
-        """Build the patch from the local copy, and keep the findings of its certificate checks for the response."""
-        nonlocal findings, adds_canary
+        """Build the patch from the local copy, and keep its warnings for the response."""
+        nonlocal warnings, adds_canary
         record = api.get_record(name)
         request = always_canary.with_setting(record, body, api.services.store.level)
         lacks_canary = always_canary.lacks_canary(record, request, commands.time_ms(origin))
         command, fields = _build_patch(api, name, replace(request, canary=True) if lacks_canary else request, origin)
         adds_canary = lacks_canary and bool(fields)
-        attributes = body.over(api.get_record(name).attributes)  # during a canary, those of the version on trial
-        findings = await check_write(api, name, fields, attributes, commands.time_ms(origin)) if fields else []
-        findings += check_passwords(api, name, {field: value for field, value in body.fields.items() if value})
+        change = _attribute_change(record, body)
+        if body.fields:
+            attributes = change.over(record.attributes)  # during a canary, those of the version on trial
+            await check_write(api, name, body, fields, attributes, commands.time_ms(origin))
+        elif not body.allow_suspicious:
+            applier_settings.check(name, record, change)
+        warnings = check_passwords(api, name, {field: value for field, value in body.fields.items() if value})
         if command is None:
             return None
         command = always_canary.with_reasons(command, record, request, added=adds_canary)
-        return guard.adjust(content_checks.mark_defects(command, findings, body.fields))
+        return guard.adjust(command)
 
     answer = guard.report(await api.edit(call, build_command, body.if_version))
-    if findings is None:  # a retry, for which the store already had a result
-        findings = await check_stored(api, name, answer.version, body) if body.fields else []
+    if warnings is None:  # a retry, for which the store already had a result
         lacks_canary = always_canary.lacks_canary(api.services.store.get(name), body, api.services.clock.wall_ms())
         adds_canary = lacks_canary and bool(body.fields)
-    answer = content_checks.with_warnings(answer, findings)
+    answer = with_warnings(answer, warnings or ())
     return always_canary.with_warning(answer) if adds_canary else answer
 
 
 async def check_write(
-    api: AdminApi, name: str, fields: Fields, change: Attributes, now_ms: int
-) -> list[checks.Finding]:
-    """Run the content checks on the fields of a write, which also makes this `change` to the attributes.
-
-    They are compared with the version that pods outside a canary have, because an undo returns to that one.
-    """
+    api: AdminApi,
+    name: str,
+    request: refusals.Request,
+    fields: Fields,
+    change: Attributes,
+    now_ms: int,
+    *,
+    may_compare: bool = True,
+) -> None:
+    """Raise Rejected if a request is certain to do harm with these `fields` and this `change` to the attributes."""
     record = api.services.store.get(name)
-    settled = record and record.settled()
-    if settled is None or settled.deleted:
-        return await checks.check(fields, now_ms, None, change.start_ms)
-    not_before_ms = None if change is NONE else change.over(settled.attributes).start_ms
-    return await checks.check(fields, now_ms, fields_to_compare(api, name, settled), not_before_ms)
-
-
-async def check_stored(api: AdminApi, name: str, version: int, change: Attributes) -> list[checks.Finding]:
-    """Repeat `check_write` for a retry of the request that wrote `version`. Returns nothing if that is gone."""
-    record = api.services.store.get(name)
-    if record is None:
-        return []
-    content = record.content() if record.version == version else record.find(version)
-    if content is None:
-        return []
-    earlier = [old for old in record.history if old.version < version and old.mark not in (SUPERSEDED, UNDONE)]
-    before = fields_to_compare(api, name, earlier[-1]) if earlier and earlier[-1].mark != DELETED else None
-    fields = fields_to_compare(api, name, content)
-    not_before_ms = change.over(record.attributes).start_ms
-    return await checks.check(fields, content.created_ms, before, not_before_ms) if fields else []
+    stored = refusals.Stored({}, {})
+    not_before_ms = change.start_ms
+    if record is not None and not record.deleted:
+        if_version = getattr(request, "if_version", None)
+        if if_version is not None and if_version < record.version:
+            return  # the store answers with the conflict that the caller has asked to hear of
+        settled = record.settled()
+        newest_fields = fields_to_compare(api, name, record) or {}
+        settled_fields = newest_fields
+        if record.trying is not None:
+            settled_fields = {} if settled.deleted else fields_to_compare(api, name, settled) or {}
+        stored = refusals.Stored(settled_fields, newest_fields, may_compare)
+        not_before_ms = change.over(settled.attributes).start_ms
+    if not request.allow_suspicious:
+        # A put and an apply clear the rotation settings that their `change` omits.
+        applier_settings.check(name, record, change.over(WINDOW_KEPT))
+        recovery_key.check_write(name, fields)
+    await refusals.check(name, request, fields, stored, comparison.Times(now_ms, max(now_ms, not_before_ms or 0)))
 
 
 def fields_to_compare(api: AdminApi, name: str, content: Version | Record) -> Fields | None:
@@ -277,7 +300,6 @@ def _build_patch(api: AdminApi, name: str, body: Patch, origin: Origin) -> tuple
     also through rotation settings.
     """
     record = api.get_record(name)
-    blank_fields.check(record, body, functools.partial(decrypt_version, api, name))
     # A promotion ends the running canary as if it had passed, and writes no field.
     if body.promote:
         audit_fields = context.current().changes[name] = {

@@ -171,13 +171,12 @@ class CanaryDriver:
             self._away_since = {}
             return
         self._keep_only(active)
-        defects = await self._checker.defects(active) if self._checker else {}
         changes = self._checker.changes(active) if self._checker else {}
         away = self._away_nodes()
         for record in active:
             pace = self._paces[record.name]
             if (pace.task is None or pace.task.done()) and self._clock.now() >= pace.due:
-                defect = defects.get(record.name) or self._expiry(record)
+                defect = self._expiry(record)
                 advancing = self._advance(record, pace, changes.get(record.name, FieldChanges()), defect, away)
                 pace.task = asyncio.create_task(advancing)
                 self._tasks.add(pace.task)

@@ -4,6 +4,5 @@
 other. `checks` judges a version by itself, and with `comparison` and `loading` against the one that it replaces.
 `expiry` keeps the dates of all stored certificates. Only field names and dates leave this package (`findings`).
 
-A *part* is a field, or one string in a field that is a JSON document. A *defect* is a finding that makes the fields
-unusable, such as a key that does not match its certificate, and that the replaced version did not have.
+A *part* is a field, or one string in a field that is a JSON document.
 """

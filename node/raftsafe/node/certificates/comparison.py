@@ -19,6 +19,7 @@ from raftsafe.node.certificates.loading import Pair
 
 CLOCK_TOLERANCE_MS: Final = 10_000
 """A certificate that becomes valid this soon counts as valid, because its issuer's clock may be ahead."""
+_CERTIFICATE_FILES: Final = (".crt", ".cer", ".cert", ".pem")
 _JSON_START: Final = re.compile(rb"\s*+[{\[]")
 
 
@@ -39,13 +40,12 @@ def changes(old: Inventory, new: Inventory, times: Times) -> Iterator[list[Findi
         if certificate is None or key is None:
             yield list(_missing_half(former, certificate, key, new))
             continue
-        pair = Pair(certificate, key)
-        found = loading.problems(pair, former, may_have_passphrase=bool(new.fields - old.fields))
-        if certificate.certificates and not any(finding.is_defect for finding in found):
+        if certificate.place != former.certificate.place and key.place != former.key.place:
+            continue  # that two new places replace the former pair is a guess
+        found = loading.problems(Pair(certificate, key), former, may_have_passphrase=bool(new.fields - old.fields))
+        if certificate.certificates and not found:
             found += _validity_lost(old, former.certificate, new, certificate, times)
-        # If both halves are in new places, it is a guess that they replace the former pair.
-        is_guess = certificate.place != former.certificate.place and key.place != former.key.place
-        yield [finding.as_warning() for finding in found] if is_guess else found
+        yield found
 
 
 def _successors(former: Pair, new: Inventory, added: list[Pair]) -> tuple[Part | None, Part | None]:
@@ -65,8 +65,8 @@ def _missing_half(former: Pair, certificate: Part | None, key: Part | None, new:
     fields = former.certificate.field, former.key.field
     if certificate and not certificate.certified_keys & new.held:
         # An authority's certificate can be trusted without its key.
-        needs_key = not pairs.is_named_for_trust(certificate) and Half.KEY not in certificate.halves
-        yield findings.missing_key(*fields, is_defect=needs_key)
+        if not pairs.is_named_for_trust(certificate) and Half.KEY not in certificate.halves:
+            yield findings.missing_key(*fields)
     elif key:
         presented = (part for part in new.parts if not pairs.is_named_for_trust(part))
         if not any(Pair(part, key).matches for part in presented):
@@ -81,53 +81,61 @@ def _moved_without_key(former: Pair, old: Inventory, new: Inventory) -> Iterator
     for part in new.parts:
         is_new = part.field not in old.fields and not pairs.is_named_for_trust(part)
         if is_new and part.certificates and part.certificates[0].subject in subjects:
-            yield findings.missing_key(part.field, former.key.field, is_defect=True)
+            yield findings.missing_key(part.field, former.key.field)
 
 
 def _validity_lost(old: Inventory, former: Part, new: Inventory, part: Part, times: Times) -> Iterator[Finding]:
-    """Yield the dates and names for which clients reject `part`. They are defects if clients accept `former`."""
+    """Yield the dates and names for which clients reject `part`, if they accept `former`."""
     old_start_ms = old.start(former).certificate.not_before_ms
     old_end_ms = old.end(former).certificate.not_after_ms
-    was_valid = old_start_ms <= times.delivery_ms + CLOCK_TOLERANCE_MS and times.now_ms <= old_end_ms
-    if was_valid:
-        yield from invalid_dates(new, part, times, former_end_ms=old_end_ms)
-    yield from _names_lost(old, former, new, part, was_valid)
+    if old_start_ms > times.delivery_ms + CLOCK_TOLERANCE_MS or old_end_ms < times.now_ms:
+        return
+    end = new.end(part)
+    if end.is_certain and end.certificate.not_after_ms < min(times.delivery_ms, old_end_ms):
+        yield findings.expired(part.field, end.issuer_field, end.certificate.not_after_ms, times.now_ms)
+    start = new.start(part)
+    if start.is_certain and start.certificate.not_before_ms > times.delivery_ms + CLOCK_TOLERANCE_MS:
+        yield findings.not_yet_valid(part.field, start.issuer_field, start.certificate.not_before_ms)
+    if _has_lost_all_names(old, former, new, part):
+        yield findings.names_lost(part.field)
 
 
-def invalid_dates(version: Inventory, part: Part, times: Times, former_end_ms: int | None = None) -> Iterator[Finding]:
-    """Yield a finding if `part` is not valid when it is delivered.
-
-    `former_end_ms` is when the valid certificate that it replaces expires. Without one, the finding is no defect.
-    """
-    end = version.end(part)
-    start = version.start(part)
-    end_ms = end.certificate.not_after_ms
-    start_ms = start.certificate.not_before_ms
-    if end_ms < times.delivery_ms:
-        is_defect = end.is_certain and former_end_ms is not None and end_ms < former_end_ms
-        yield findings.expired(part.field, end.issuer_field, end_ms, times.now_ms, is_defect=is_defect)
-    if start_ms > times.delivery_ms + CLOCK_TOLERANCE_MS:
-        is_defect = start.is_certain and former_end_ms is not None
-        yield findings.not_yet_valid(part.field, start.issuer_field, start_ms, is_defect=is_defect)
+def newly_expired(old: Inventory, new: Inventory, times: Times) -> Iterator[Finding]:
+    """Yield a finding for each part that depends on an expired certificate which the old version does not have."""
+    known = {certificate for part in old.parts for certificate in part.certificates}
+    for part in new.parts:
+        if not part.certificates:
+            continue
+        end = new.end(part)
+        end_ms = end.certificate.not_after_ms
+        # Several leaves without their keys may be peers to trust, of which one is enough.
+        has_choice = sum(not each.is_authority for each in part.certificates) > 1 and not part.certified_keys & new.held
+        if end_ms < times.delivery_ms and end.is_certain and not has_choice and end.certificate not in known:
+            yield findings.expired(part.field, end.issuer_field, end_ms, times.now_ms)
 
 
-def _names_lost(old: Inventory, former: Part, new: Inventory, part: Part, was_valid: bool) -> Iterator[Finding]:
-    """Yield a finding if a server's certificate lacks former DNS names.
+def unloadable_files(old: Inventory, new: Inventory, fields: Mapping[str, bytes]) -> Iterator[Finding]:
+    """Yield a finding for each file whose certificates or key OpenSSL could load, and now cannot."""
+    for former in old.parts:
+        part = new.at(former)
+        if part is None or not former.is_file or not fields[part.field]:
+            continue
+        if any(former.loads(half) and not part.loads(half) for half in part.halves):
+            yield findings.malformed(part.field)
+        elif not part.halves and former.loads(Half.CERTIFICATE) and part.field.endswith(_CERTIFICATE_FILES):
+            yield findings.not_loadable(part.field, "no certificate")
+
+
+def _has_lost_all_names(old: Inventory, former: Part, new: Inventory, part: Part) -> bool:
+    """Return whether a server's certificate has none of its former DNS names.
 
     Whole fields are compared, because the items of a JSON list can change places.
     """
-    servers = [leaf for leaf in old.leaves(former.field) if leaf.is_for_servers]
-    leaves = new.leaves(part.field)
-    before = {name for leaf in servers for name in leaf.dns_names}
-    after = {name for leaf in leaves for name in leaf.dns_names}
-    is_certain = was_valid and bool(before) and not pairs.is_named_for_client(part) and not part.is_opaque
-    if not before:  # some clients then accept the common name, which need not be that of a host
-        before = {name for leaf in servers for name in leaf.common_names}
-        after |= {name for leaf in leaves for name in leaf.common_names}
-    kept = _covered(before, after)
-    if kept != before:
-        keeps_some = bool(kept or _covered(after, before))
-        yield findings.names_lost(part.field, keeps_some=keeps_some, is_defect=is_certain and not keeps_some)
+    before = {name for leaf in old.leaves(former.field) if leaf.is_for_servers for name in leaf.dns_names}
+    after = {name for leaf in new.leaves(part.field) for name in leaf.dns_names}
+    if not before or pairs.is_named_for_client(part) or part.is_opaque:
+        return False
+    return not _covered(before, after) and not _covered(after, before)
 
 
 def _covered(hosts: Set[str], names: Set[str]) -> set[str]:
@@ -135,32 +143,17 @@ def _covered(hosts: Set[str], names: Set[str]) -> set[str]:
     return {host for host in hosts if host in names or f"*.{host.partition('.')[2]}" in names}
 
 
-def harmless_truncations(old: Inventory, new: Inventory) -> Iterator[Finding]:
-    """Yield the truncations after which a pair still loads, and has lost at most a root, which clients have."""
-    truncated = [part for part in new.parts if part.is_truncated]
-    loaded = {part for pair in new.usable_pairs() if pair.loads for part in pair} if truncated else set()
-    damaged = {part.field for part in truncated if part not in loaded or _has_lost_blocks(part, old.at(part))}
-    yield from (findings.truncated(part.field) for part in truncated if part.field not in damaged)
-
-
-def _has_lost_blocks(part: Part, former: Part | None) -> bool:
-    """Return whether a part has fewer keys than before, or a shorter chain without its root."""
-    if former is None:
-        return False
-    now, before = (sum(not each.is_self_signed for each in version.certificates) for version in (part, former))
-    return now < before or len(part.public_keys) < len(former.public_keys)
-
-
 def broken_json(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> Iterator[Finding]:
-    """Yield a finding for each field that was a JSON object or array, and no longer parses."""
+    """Yield a finding for each field that was a JSON object or array, and starts like one but does not parse."""
     for field, value in new.items():
-        before = old.get(field, b"")
-        # An application that accepted a byte order mark still does.
-        mark = codecs.BOM_UTF8 if before.startswith(codecs.BOM_UTF8) else b""
-        before = before.removeprefix(mark)
-        after = value.removeprefix(mark)
-        if _JSON_START.match(before) and not _is_json(after) and _is_json(before):
+        before = old.get(field, b"").removeprefix(codecs.BOM_UTF8)
+        if _JSON_START.match(before) and is_broken_json(value) and _is_json(before):
             yield findings.invalid_json(field)
+
+
+def is_broken_json(value: bytes) -> bool:
+    value = value.removeprefix(codecs.BOM_UTF8)
+    return _JSON_START.match(value) is not None and not _is_json(value)
 
 
 def _is_json(value: bytes) -> bool:

@@ -14,7 +14,7 @@ from cryptography import x509
 from cryptography.exceptions import InternalError, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from raftsafe.node.certificates import pem, strict_pem
 
@@ -36,7 +36,6 @@ _UNREADABLE: Final = (
 )
 _SERVER_USAGES: Final = frozenset({ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE})
 _WORD: Final = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+")
-_HOST_NAME: Final = re.compile(r"[\w*-]++(?>\.[\w-]++)++")
 
 
 class Half(enum.Enum):
@@ -59,8 +58,6 @@ class Certificate(NamedTuple):
     key_id: bytes = b""
     issuer_key_id: bytes = b""
     dns_names: frozenset[str] = frozenset()
-    common_names: frozenset[str] = frozenset()
-    """Only those that look like the name of a host."""
     is_for_servers: bool = True
 
     def __repr__(self) -> str:
@@ -96,8 +93,6 @@ class Part:
     """The public keys of the first certificate and the first key that OpenSSL reads. Empty for an opaque one."""
     is_broken: bool = False
     """OpenSSL fails on one of its blocks."""
-    is_malformed: bool = False
-    """It has a certificate or a key, and OpenSSL skips one of those or fails on any block."""
     is_binary: bool = False
     is_encrypted: bool = False
     has_escapes: bool = False
@@ -185,17 +180,14 @@ def _decode_in_steps(part: Part, text: bytes) -> Iterator[None]:
         if public_key := _add_block(part, block):
             public_keys[block.der] = public_key
         yield
-    unread = set(public_keys)
     for loaded in strict_pem.blocks(text):
         if loaded is None or (loaded.der not in public_keys and _is_damaged_certificate(loaded)):
             part.is_broken = True
         else:
-            unread.discard(loaded.der)
             part.is_encrypted |= loaded.is_encrypted
             for half in _halves(part, loaded):
                 part.first_loaded.setdefault(half, public_keys.get(loaded.der, b""))
         yield
-    part.is_malformed = bool(unread) or (part.is_broken and bool(part.halves))
 
 
 def _is_damaged_certificate(block: pem.Block) -> bool:
@@ -239,7 +231,6 @@ def _parse_certificate(der: bytes) -> Certificate | None:
             key_id = extensions.get(x509.SubjectKeyIdentifier)
             issuer_key_id = extensions.get(x509.AuthorityKeyIdentifier)
             names = extensions.get(x509.SubjectAlternativeName, ())
-            common_names = (str(name.value) for name in loaded.subject.get_attributes_for_oid(NameOID.COMMON_NAME))
             return Certificate(
                 public_key=_encode_public_key(loaded.public_key()),
                 subject=loaded.subject.public_bytes(),
@@ -250,7 +241,6 @@ def _parse_certificate(der: bytes) -> Certificate | None:
                 key_id=key_id.digest if key_id else b"",
                 issuer_key_id=(issuer_key_id and issuer_key_id.key_identifier) or b"",
                 dns_names=frozenset(name.value.lower().rstrip(".") for name in names if isinstance(name, x509.DNSName)),
-                common_names=frozenset(name.lower() for name in common_names if _HOST_NAME.fullmatch(name)),
                 is_for_servers=not _SERVER_USAGES.isdisjoint(extensions.get(x509.ExtendedKeyUsage, _SERVER_USAGES)),
             )
     except _UNREADABLE:

@@ -2,99 +2,84 @@
 
 A writer may lack the permission to read the secret. So messages name only fields and dates, and never a DNS name, a
 JSON member, or a position in a value.
-
-A write is warned about if a private key does not match its certificate, a chain is truncated or in the wrong order, a
-certificate has expired, a new certificate lacks DNS names that the previous one had, or valid JSON became invalid.
-
-These findings undo a canary: `key_mismatch`, unless the pair was only guessed; `pem_truncated`, unless the pair still
-loads and no intermediate certificate or key is lost; and `chain_order`, for `tls.crt` or if the order was right before.
-If the previous pair was usable, so do `not_loadable`, `pair_incomplete`, a certificate that is expired or becomes valid
-over 10 s later, and `dns_names_lost` if no name is left. A wildcard covers a name. `json_invalid` never does.
-
-If there was no earlier value, a secret whose canary is undone for a finding counts as deleted until the next write.
 """
 
 from datetime import UTC, datetime
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftsafe.model.api import answers_changes as codes
-from raftsafe.model.api.answers_changes import ContentWarning
+
+_TOGETHER: Final = (
+    "write the certificate and its key together, as in `safe patch NAME --from-file FIELD=PATH --from-file FIELD=PATH`"
+)
 
 
 class Finding(NamedTuple):
-    warning: ContentWarning
-    is_defect: bool
-    """The write makes the fields unusable, so a canary of them is undone."""
+    """A reason why these fields are unusable."""
 
-    @property
-    def topic(self) -> tuple[str, tuple[str, ...]]:
-        """What two findings about the same problem have in common."""
-        return self.warning.code, self.warning.fields
-
-    def as_warning(self) -> Finding:
-        return Finding(self.warning, is_defect=False)
+    code: str
+    fields: tuple[str, ...]
+    cause: str
+    remedy: str
 
 
 def truncated(field: str) -> Finding:
-    return _finding(codes.PEM_TRUNCATED, f"the field {field} has a truncated PEM block", True, field)
-
-
-def malformed(field: str, *, is_defect: bool) -> Finding:
-    message = (
-        f"the field {field} has a PEM block that OpenSSL cannot load; check its line breaks, indentation and content"
+    return Finding(
+        codes.PEM_TRUNCATED, (field,), f"the field {field} has a truncated PEM block", "write the whole file"
     )
-    return _finding(codes.NOT_LOADABLE, message, is_defect, field)
 
 
-def not_loadable(field: str, content: str, *, is_defect: bool) -> Finding:
+def malformed(field: str) -> Finding:
+    cause = f"the field {field} has a PEM block that OpenSSL cannot load"
+    return Finding(codes.NOT_LOADABLE, (field,), cause, "check its line breaks, indentation and content")
+
+
+def not_loadable(field: str, content: str) -> Finding:
     """`content` is what the field has instead, such as "no certificate"."""
-    return _finding(codes.NOT_LOADABLE, f"the field {field} has {content}", is_defect, field)
+    remedy = "write the content of the PEM file that the application loads"
+    return Finding(codes.NOT_LOADABLE, (field,), f"the field {field} has {content}", remedy)
 
 
-def missing_key(certificate: str, key: str, *, is_defect: bool) -> Finding:
-    message = f"the certificate in {certificate} no longer has a private key in {key}"
-    return _finding(codes.PAIR_INCOMPLETE, message, is_defect, certificate, key)
+def missing_key(certificate: str, key: str) -> Finding:
+    cause = f"the certificate in {certificate} would lose its private key in {key}"
+    return Finding(codes.PAIR_INCOMPLETE, (certificate, key), cause, _TOGETHER)
 
 
 def missing_certificate(certificate: str, key: str) -> Finding:
-    message = f"the private key in {key} no longer has a certificate in {certificate}"
-    return _finding(codes.PAIR_INCOMPLETE, message, True, certificate, key)
+    cause = f"the private key in {key} would lose its certificate in {certificate}"
+    return Finding(codes.PAIR_INCOMPLETE, (certificate, key), cause, _TOGETHER)
 
 
-def other_key(certificate: str, key: str, *, is_defect: bool) -> Finding:
-    message = f"the private key in {key} does not match the certificate in {certificate}"
-    return _finding(codes.KEY_MISMATCH, message, is_defect, certificate, key)
+def other_key(certificate: str, key: str) -> Finding:
+    cause = f"the private key in {key} does not match the certificate in {certificate}"
+    return Finding(codes.KEY_MISMATCH, (certificate, key), cause, _TOGETHER)
 
 
-def wrong_order(certificate: str, key: str, *, is_defect: bool) -> Finding:
-    message = f"the private key in {key} does not match the first certificate in {certificate}, but a later one"
-    message += "; most servers need their own certificate first"
-    return _finding(codes.CHAIN_ORDER, message, is_defect, certificate, key)
+def wrong_order(certificate: str, key: str) -> Finding:
+    cause = f"the private key in {key} does not match the first certificate in {certificate}, but a later one"
+    return Finding(codes.CHAIN_ORDER, (certificate, key), cause, "put the key's own certificate first")
 
 
-def expired(field: str, issuer_field: str, end_ms: int, now_ms: int, *, is_defect: bool) -> Finding:
+def expired(field: str, issuer_field: str, end_ms: int, now_ms: int) -> Finding:
     """`issuer_field` is the field with the issuer that expires, or "" if the certificate itself does."""
     when = f"expired at {_time(end_ms)}" if end_ms < now_ms else f"expires at {_time(end_ms)}, before it is delivered"
-    message = f"{_certificate(field, issuer_field)} {when}"
-    return _finding(codes.CERTIFICATE_EXPIRED, message, is_defect, field, issuer_field or field)
+    cause = f"{_certificate(field, issuer_field)} {when}"
+    return Finding(codes.CERTIFICATE_EXPIRED, (field, issuer_field or field), cause, "write a renewed certificate")
 
 
-def not_yet_valid(field: str, issuer_field: str, start_ms: int, *, is_defect: bool) -> Finding:
-    message = f"{_certificate(field, issuer_field)} is not valid until {_time(start_ms)}, but is delivered earlier"
-    return _finding(codes.CERTIFICATE_NOT_YET_VALID, message, is_defect, field, issuer_field or field)
+def not_yet_valid(field: str, issuer_field: str, start_ms: int) -> Finding:
+    cause = f"{_certificate(field, issuer_field)} is not valid until {_time(start_ms)}, but is delivered earlier"
+    return Finding(codes.CERTIFICATE_NOT_YET_VALID, (field, issuer_field or field), cause, "write it after that time")
 
 
-def names_lost(field: str, *, keeps_some: bool, is_defect: bool) -> Finding:
-    message = f"the certificate in {field} has {'only some' if keeps_some else 'none'} of the former DNS names"
-    return _finding(codes.DNS_NAMES_LOST, message, is_defect, field)
+def names_lost(field: str) -> Finding:
+    cause = f"the certificate in {field} has none of the DNS names of the one that it replaces"
+    return Finding(codes.DNS_NAMES_LOST, (field,), cause, "check that it is meant for this secret")
 
 
 def invalid_json(field: str) -> Finding:
-    return _finding(codes.JSON_INVALID, f"the field {field} is no longer valid JSON", False, field)
-
-
-def _finding(code: str, message: str, is_defect: bool, *fields: str) -> Finding:
-    return Finding(ContentWarning(code=code, fields=tuple(dict.fromkeys(fields)), message=message), is_defect)
+    cause = f"the field {field} is not valid JSON, unlike the value that it replaces"
+    return Finding(codes.JSON_INVALID, (field,), cause, "check that the document is complete, for example with `jq`")
 
 
 def _certificate(field: str, issuer_field: str) -> str:

@@ -32,30 +32,25 @@ def problems(pair: Pair, former: Pair, *, may_have_passphrase: bool) -> list[Fin
         *_half_problems(Half.CERTIFICATE, pair.certificate, former.certificate, may_have_passphrase),
         *_half_problems(Half.KEY, pair.key, former.key, may_have_passphrase),
     ]
-    if pair.loads or any(finding.is_defect for finding in in_halves):
+    if pair.loads or in_halves:
         return in_halves
-    return [*in_halves, *_mismatch(pair, needs_order=former.loads)]
+    return list(_mismatch(pair, needs_order=former.loads))
 
 
 def _half_problems(half: Half, part: Part, former: Part, may_have_passphrase: bool) -> Iterator[Finding]:
     """Yield the reason why the certificate or the key cannot be loaded from `part`, if there is one."""
     if part.is_binary and not former.is_binary:
-        yield findings.not_loadable(part.field, "DER instead of PEM", is_defect=True)
+        yield findings.not_loadable(part.field, "DER instead of PEM")
     elif half not in part.halves:
-        yield findings.not_loadable(part.field, f"no {half.value}", is_defect=True)
+        yield findings.not_loadable(part.field, f"no {half.value}")
     elif not part.loads(half):
         may_work = part.may_be_unescaped and part.has_decoded(half)
-        if former.loads(half) or not may_work:
-            yield findings.malformed(part.field, is_defect=not may_work)
+        if not may_work:
+            yield findings.malformed(part.field)
     elif half is Half.KEY and part.is_encrypted and not part.first_loaded[half]:
-        if not former.is_encrypted:
-            yield findings.not_loadable(part.field, "a key that needs a passphrase", is_defect=not may_have_passphrase)
-    elif not part.first_loaded[half] and former.first_loaded.get(half):
-        # OpenSSL knows more algorithms than are decoded here, and tolerates more mistakes in a certificate.
-        content = f"a {half.value} that is damaged or of an unknown kind"
-        yield findings.not_loadable(part.field, content, is_defect=False)
-    elif part.is_malformed and not former.is_malformed:
-        yield findings.malformed(part.field, is_defect=False)
+        has_passphrase = former.is_encrypted or may_have_passphrase
+        if not has_passphrase:
+            yield findings.not_loadable(part.field, "a key that needs a passphrase")
 
 
 def _mismatch(pair: Pair, *, needs_order: bool) -> Iterator[Finding]:
@@ -65,10 +60,11 @@ def _mismatch(pair: Pair, *, needs_order: bool) -> Iterator[Finding]:
     first_key = key.first_loaded.get(Half.KEY)
     if needs_order and first_certificate and first_key and first_certificate != first_key:
         if first_key == certificate.certificates[0].public_key:  # OpenSSL skips the right certificate
-            yield findings.malformed(certificate.field, is_defect=not certificate.may_be_unescaped)
+            if not certificate.may_be_unescaped:
+                yield findings.malformed(certificate.field)
         elif first_key in certificate.certified_keys:
-            yield findings.wrong_order(certificate.field, key.field, is_defect=True)
+            yield findings.wrong_order(certificate.field, key.field)
         else:
-            yield findings.other_key(certificate.field, key.field, is_defect=True)
+            yield findings.other_key(certificate.field, key.field)
     elif certificate.certificates and key.public_keys and not (pair.matches or certificate.is_opaque or key.is_opaque):
-        yield findings.other_key(certificate.field, key.field, is_defect=True)
+        yield findings.other_key(certificate.field, key.field)

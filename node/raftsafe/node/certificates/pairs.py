@@ -13,7 +13,7 @@ in the secret.
 """
 
 import enum
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from raftsafe.node.certificates import chains
@@ -46,12 +46,10 @@ class Mismatch(NamedTuple):
     fault: Fault
     certificate: Part
     key: Part
-    is_certain: bool
-    """False if some applications can use it, or if the two may not be meant as a pair."""
 
 
 def mismatches(parts: Sequence[Part]) -> Iterator[Mismatch]:
-    """Yield at most one mismatch for each part with certificates.
+    """Yield at most one mismatch for each part with certificates, and none that is only a guess.
 
     Only parts in the same scope are paired. Embedded parts are skipped, because their blocks may serve unrelated
     purposes.
@@ -72,18 +70,17 @@ def _mismatches_in_scope(
     """Yield the mismatches among the fields of a secret, or among the members of one JSON object.
 
     Certificates are compared with the keys that have the same stem. If there are none, and the secret has no key for
-    the certificates at all, a partner is guessed among the spare keys. Parts with several roots are skipped.
+    the certificates at all, a partner is sought among the spare keys. Parts with several roots are skipped.
     """
     keys = {part: stem for part, stem in stems.items() if part.public_keys or part.is_opaque}
     spare_keys = {part: stem for part, stem in keys.items() if not part.public_keys & certified}
-    is_alone = len(keys) == 1 and _has_one_leaf(stems)
     for part, stem in stems.items():
         if not part.certificates or part.is_opaque or _has_several_roots(part, held):
             continue
         if partners := [key for key in keys if keys[key] == stem and _can_pair(part, key, certified)]:
             yield from _check_pair(part, partners, certified)
         elif not part.certified_keys & held:
-            yield from _guess_mismatch(part, stem, spare_keys, is_alone)
+            yield from _check_spare_keys(part, stem, spare_keys)
 
 
 def _can_pair(part: Part, key: Part, certified: set[bytes]) -> bool:
@@ -106,10 +103,11 @@ def _check_pair(part: Part, partners: list[Part], certified: set[bytes]) -> Iter
         return
     matching = next((certificate for certificate in part.certificates if certificate.public_key in held), None)
     if matching is None:
-        yield Mismatch(Fault.OTHER_KEY, part, partners[0], _is_certain_pair(part, partners[0], certified))
-    else:
+        if _is_certain_pair(part, partners[0], certified):
+            yield Mismatch(Fault.OTHER_KEY, part, partners[0])
+    elif part.name == _KUBERNETES_CERTIFICATE:
         key = next(key for key in partners if matching.public_key in key.public_keys)
-        yield Mismatch(Fault.WRONG_ORDER, part, key, is_certain=part.name == _KUBERNETES_CERTIFICATE)
+        yield Mismatch(Fault.WRONG_ORDER, part, key)
 
 
 def _is_certain_pair(part: Part, key: Part, certified: set[bytes]) -> bool:
@@ -122,18 +120,10 @@ def _is_certain_pair(part: Part, key: Part, certified: set[bytes]) -> bool:
     return key is part or part.is_file or stem <= _OWNER_WORDS or bool(stem & _PROTOCOL_WORDS)
 
 
-def _has_one_leaf(parts: Iterable[Part]) -> bool:
-    return len({each.public_key for part in parts for each in part.certificates if not each.is_authority}) == 1
+def _check_spare_keys(part: Part, stem: frozenset[str], spare_keys: dict[Part, frozenset[str]]) -> Iterator[Mismatch]:
+    """Yield a mismatch if the name of a key without a certificate is that of `part`, but for words such as "server".
 
-
-def _guess_mismatch(
-    part: Part, stem: frozenset[str], spare_keys: dict[Part, frozenset[str]], is_alone: bool
-) -> Iterator[Mismatch]:
-    """Yield a mismatch if the names suggest that a certificate without a key belongs to a key without a certificate.
-
-    The mismatch is certain if one name is the other plus words such as "server". It is uncertain if the key's name says
-    nothing about its owner, or if they are the only leaf and the only key (`is_alone`). Nothing is reported for
-    authorities to trust, or if an opaque key may be the right one.
+    Nothing is reported for authorities to trust, or if an opaque key may be the right one.
     """
     if stem & _TRUST_WORDS or any(key.is_opaque for key in spare_keys):
         return
@@ -147,13 +137,8 @@ def _guess_mismatch(
         one_contains_other = name <= key_name or key_name <= name
         # `^` gives the words that only one of the two names has.
         if key is not part and one_contains_other and name ^ key_name <= _OWNER_WORDS:
-            yield Mismatch(Fault.OTHER_KEY, part, key, _is_certain_pair(part, key, set()))
-            return
-    for key, key_stem in spare_keys.items():
-        is_unnamed = key_stem <= _PROTOCOL_WORDS  # as in example.com.crt and privkey.pem
-        is_other_side = {"server", "client"} <= stem ^ key_stem
-        if key is not part and not is_authority and (is_unnamed or (is_alone and not is_other_side)):
-            yield Mismatch(Fault.OTHER_KEY, part, key, is_certain=False)
+            if _is_certain_pair(part, key, set()):
+                yield Mismatch(Fault.OTHER_KEY, part, key)
             return
 
 

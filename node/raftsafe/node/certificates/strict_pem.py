@@ -1,7 +1,8 @@
 """Reads the blocks of a value as OpenSSL does, without the repairs of `pem`.
 
 `ssl` loads a private key only from a file, and `cryptography` accepts layouts that OpenSSL rejects. So neither can tell
-what an application will load. tests/unit/node/certificates/test_openssl.py compares this module with OpenSSL.
+what an application will load. tests/unit/node/certificates/test_openssl.py compares this module with OpenSSL. Of its
+600 layouts, `load_pem_*` of cryptography 51 accepts 102 that OpenSSL rejects, and rejects 10 that OpenSSL loads.
 """
 
 import binascii

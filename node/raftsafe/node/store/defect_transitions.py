@@ -1,7 +1,7 @@
 """Undoes a canary in the log entry that begins it, if the proposer found its value defective (Put.defect).
 
 No state in between is ever visible, so the value reaches neither the applier nor the pods of a canary that was running.
-Below level APPLICATIONS the leader undoes it instead (node/certificates/trials.py).
+Only nodes up to release 0.11.0 propose such an entry, and every node must replay it.
 """
 
 from typing import Any

@@ -46,6 +46,12 @@ def move(api, safe, tmp_path):
     return lambda *options: safe("move", "shop/db", "-f", file, *options, "--", *helm)
 
 
+def test_a_move_imports_a_value_that_a_put_would_refuse(move, api, server):
+    secret = api.cluster.read("", "secrets", "shop", "db")
+    api.cluster.put("", "secrets", secret | {"data": {"password": base64.b64encode(b"${PASSWORD}").decode()}})
+    assert move().code == 0 and server.node.value("shop/db") == {"password": b"${PASSWORD}"}
+
+
 def test_a_move_imports_and_grants_once_and_writes_no_value(move, api, safe, server, tmp_path):
     first = move()
     assert first.code == 0, first.text + first.error

@@ -8,11 +8,10 @@ from raftsafe.node.store.canary import FirstPod
 from raftsafe.node.store.store import Store
 from raftsafe.node.store.verdict import Undone
 
-from ....fakes.certificates import issue
 from ....fakes.plans import BOTH_FORMS, first_pod, participant, passed
 from .canary_steps import NAME, PATH, admit, advance, canary, fail, release, settle
+from .defective import proposed_as_defective
 from .rig import ADMIN
-from .writes import body
 
 INTERIM = Level.PLANS - 1
 API = "payments/Deployment/api"
@@ -119,9 +118,9 @@ async def test_canary_that_another_replaces_is_undone(api, stored):
 
 @pytest.mark.parametrize(("store_level", "cause"), [(INTERIM, "unknown"), (Level.PLANS, "defect")])
 async def test_defect_is_the_cause_of_its_undo(api, cause):
-    one, two = issue("one"), issue("two")
-    await api.call("PUT", PATH, body({"tls.crt": one.crt, "tls.key": one.key}))
-    answer = (await api.call("PUT", PATH, body({"tls.crt": two.crt, "tls.key": one.key}, canary=True))).json
+    await api.put(NAME, b"three")
+    with proposed_as_defective():
+        answer = (await api.put(NAME, b"four", canary=True)).json
     assert await verdict(api) == {"version": 4, "outcome": "undone", "cause": cause, "detail": answer["undone"]["why"]}
 
 

@@ -43,7 +43,7 @@ async def test_get_shows_when_a_certificate_ends(api):
 
 async def test_doctor_and_metrics_report_certificates_and_windows_that_end(api):
     for name, pair in {"ending": ENDING, "fresh": FRESH, "expired": EXPIRED, "deleted": ENDING}.items():
-        await api.put(f"shop/{name}", pair.crt)
+        await api.put(f"shop/{name}", pair.crt, allow_suspicious=True)
     await api.call("DELETE", "/v1/secrets/shop/deleted")
     await api.put("shop/window", not_before_ms=NOW_MS - 80 * DAY_MS, expires_ms=NOW_MS + 5 * DAY_MS)
     await api.put("shop/short", expires_ms=NOW_MS + DAY_MS)

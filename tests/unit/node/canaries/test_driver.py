@@ -6,7 +6,7 @@ import logging
 
 import pytest
 
-from raftsafe.model.canaries import Cause, Waiver
+from raftsafe.model.canaries import Waiver
 from raftsafe.node.canaries import report, selection
 from raftsafe.node.canaries.driver import FIRST_REPORT_DELAY_SECONDS, NODE_AWAY_SECONDS
 from raftsafe.node.delivery.rollout import RECEIPTS_PER_TURN
@@ -44,12 +44,6 @@ def test_an_admission_and_an_undo_are_audited_once(cluster, caplog, answers_lost
     admission, undo = audited(caplog)
     assert (admission["event"], admission["pods"]) == ("canary.admit", [cluster.verdict().pod])
     assert (undo["event"], undo["reason"]) == ("canary.undo", cluster.why())
-
-
-def test_a_truncated_certificate_reaches_no_pod(cluster):
-    cluster.put(value := "-----BEGIN CERTIFICATE-----\nMIIB")
-    assert cluster.finish() == "undone"
-    assert (cluster.verdict().cause, having(cluster, value)) == (Cause.DEFECT, 0)
 
 
 def test_a_value_that_no_pod_reads_settles_at_once():

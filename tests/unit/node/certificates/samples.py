@@ -6,8 +6,11 @@ import textwrap
 
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 
-from ....fakes.certificates import issue
+from raftsafe.node.certificates.comparison import Times
 
+from ....fakes.certificates import NOW_MS, issue
+
+NOW = Times(NOW_MS, NOW_MS)
 ROOT = issue("root", ca=True, days=3650)
 OLD_ROOT = issue("old root", ca=True, age=4000, days=3650)
 MIDDLE = issue("intermediate", ROOT, ca=True, days=1000)

@@ -1,4 +1,4 @@
-"""Which stored certificates and keys get a warning, and which of those undo a canary."""
+"""Which stored certificates and keys are unusable by themselves."""
 
 import asyncio
 import textwrap
@@ -18,6 +18,7 @@ from .samples import (
     GUESSED,
     MIDDLE,
     MISMATCHED,
+    NOW,
     OLD_ROOT,
     ORDINARY,
     OTHER,
@@ -66,23 +67,24 @@ TRUNCATED = {
 }
 
 
-def found(fields: dict[str, bytes]) -> list[tuple[str, bool]]:
-    return [(warning.code, is_defect) for warning, is_defect in asyncio.run(checks.check(fields, NOW_MS))]
+def found(fields: dict[str, bytes]) -> list[str]:
+    """Return the code of the finding that a refusal names, if there is one."""
+    return [finding.code for finding in asyncio.run(checks.check(fields, {}, NOW))][:1]
 
 
 @pytest.mark.parametrize("case", ORDINARY)
-def test_ordinary_bundle_gets_no_warning(case):
+def test_ordinary_bundle_has_no_defect(case):
     assert found(ORDINARY[case]) == []
 
 
 @pytest.mark.parametrize("case", MISMATCHED)
 def test_certificate_with_another_key_is_a_defect(case):
-    assert found(MISMATCHED[case]) == [("key_mismatch", True)]
+    assert found(MISMATCHED[case]) == ["key_mismatch"]
 
 
 @pytest.mark.parametrize("case", TRUNCATED)
 def test_truncated_block_is_a_defect(case):
-    assert found({"value": TRUNCATED[case]}) == [("pem_truncated", True)]
+    assert found({"value": TRUNCATED[case]}) == ["pem_truncated"]
 
 
 @pytest.mark.parametrize("case", BLOCKS)
@@ -90,30 +92,30 @@ def test_block_without_any_one_of_its_lines_is_truncated(case):
     block = BLOCKS[case]
     assert found({"value": block}) == []
     for number in range(block.count(b"\n")):
-        assert found({"value": without_line(block, number)}) == [("pem_truncated", True)], number
+        assert found({"value": without_line(block, number)}) == ["pem_truncated"], number
 
 
 @settings(max_examples=100, deadline=None)
 @given(st.binary(min_size=9, max_size=60).filter(lambda rest: not rest.startswith(b"\0")))
 def test_ssh_key_with_impossible_lengths_is_truncated(rest):
-    assert found({"value": armored(b"OPENSSH PRIVATE KEY", b"openssh-key-v1\0" + rest)}) == [("pem_truncated", True)]
+    assert found({"value": armored(b"OPENSSH PRIVATE KEY", b"openssh-key-v1\0" + rest)}) == ["pem_truncated"]
 
 
 @pytest.mark.parametrize("case", GUESSED)
 def test_pair_that_is_only_guessed_from_names_is_no_defect(case):
-    assert found(GUESSED[case]) == [("key_mismatch", False)]
+    assert found(GUESSED[case]) == []
 
 
 @pytest.mark.parametrize(("name", "is_defect"), [("tls", True), ("server", False)])
 def test_chain_in_the_wrong_order_is_a_defect_only_in_tls_crt(name, is_defect):
-    assert found({f"{name}.crt": MIDDLE.crt + WEB.crt, f"{name}.key": WEB.key}) == [("chain_order", is_defect)]
+    assert found({f"{name}.crt": MIDDLE.crt + WEB.crt, f"{name}.key": WEB.key}) == ["chain_order"] * is_defect
 
 
 @pytest.mark.parametrize(
     "fields", [{"tls.crt": EXPIRED.crt + MIDDLE.crt, "tls.key": EXPIRED.key}, {"ca": OLD_ROOT.crt}]
 )
-def test_expired_certificate_gets_a_warning_and_is_no_defect(fields):
-    assert found(fields) == [("certificate_expired", False)]
+def test_expired_certificate_is_a_defect(fields):
+    assert found(fields) == ["certificate_expired"]
 
 
 async def test_chain_ends_with_an_intermediate_that_expires_before_its_leaf():
@@ -123,13 +125,13 @@ async def test_chain_ends_with_an_intermediate_that_expires_before_its_leaf():
     assert ends == {"tls.crt": NOW_MS + 10 * DAY_MS, "ca.crt": NOW_MS + 3649 * DAY_MS}
 
 
-async def test_warning_names_fields_and_nothing_from_their_values():
-    (finding,) = await checks.check({"bundle": as_json(hunter_cert=WEB.crt, hunter_key=OTHER.key)}, NOW_MS)
-    assert finding.warning.message == "the private key in bundle does not match the certificate in bundle"
+async def test_finding_names_fields_and_nothing_from_their_values():
+    (finding,) = await checks.check({"bundle": as_json(hunter_tls_cert=WEB.crt, hunter_tls_key=OTHER.key)}, {}, NOW)
+    assert finding.cause == "the private key in bundle does not match the certificate in bundle"
 
 
 async def test_other_tasks_run_while_a_large_trust_store_is_checked():
-    task, turns = asyncio.ensure_future(checks.check({"ca.crt": ROOT.crt * 400}, NOW_MS)), 0
+    task, turns = asyncio.ensure_future(checks.check({"ca.crt": ROOT.crt * 400}, {}, NOW)), 0
     while not task.done():
         turns += 1
         await asyncio.sleep(0)
@@ -140,7 +142,7 @@ async def test_other_tasks_run_while_a_large_trust_store_is_checked():
 @given(st.integers(len(b"-----BEGIN CERTIFICATE-----"), len(CHAIN)))
 def test_chain_is_truncated_wherever_it_is_cut_within_a_block(size):
     between_blocks = len(WEB.crt) - 1 <= size <= len(WEB.crt) + len(b"-----") or size >= len(CHAIN) - 1
-    assert found({"tls.crt": CHAIN[:size]}) == ([] if between_blocks else [("pem_truncated", True)])
+    assert found({"tls.crt": CHAIN[:size]}) == ([] if between_blocks else ["pem_truncated"])
 
 
 @pytest.mark.extended
@@ -149,6 +151,6 @@ def test_chain_is_truncated_wherever_it_is_cut_within_a_block(size):
 def test_damaged_bundle_never_raises_or_shows_its_content(position, removed, inserted):
     bundle = CHAIN + RSA.key
     damaged = bundle[:position] + inserted + bundle[position + removed :]
-    for warning, _ in asyncio.run(checks.check({"value": damaged}, NOW_MS)):
-        assert warning.fields == ("value",)
-        assert max(map(len, warning.message.split())) <= len("2030-01-01T00:00:00Z")
+    for finding in asyncio.run(checks.check({"value": damaged}, {}, NOW)):
+        assert set(finding.fields) == {"value"}
+        assert max(map(len, finding.cause.split())) <= len("2030-01-01T00:00:00Z")

@@ -1,4 +1,6 @@
-"""Which changes from one version to the next undo a canary, which get a warning, and which are ordinary."""
+"""Which changes from one version to the next are refused, which may be meant, and which are ordinary."""
+
+import base64
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
@@ -6,7 +8,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 from raftsafe.node.certificates import checks, contents, pairs
 
 from ....fakes.certificates import DAY_MS, NOW_MS, issue
-from .samples import GUESSED, MIDDLE, MISMATCHED, OLD_ROOT, ORDINARY, OTHER, ROOT, RSA, SELF_SIGNED, as_json
+from .samples import MIDDLE, NOW, OLD_ROOT, OTHER, ROOT, RSA, SELF_SIGNED, as_json
 
 HOSTS = ("shop.example.test", "www.example.test")
 OLD_MIDDLE = issue("old intermediate", ROOT, ca=True, age=91)
@@ -32,7 +34,7 @@ WEB, GOOD = issue("web", MIDDLE, hosts=HOSTS), tls()
 VARIABLES = ("CERT", "PRIVATE_KEY")
 ENCRYPTED = GOOD | {"tls.key": WEB.key_as(PrivateFormat.PKCS8, b"pw")}
 COMBINED = {"value": WEB.crt + WEB.key}
-UNDONE = {
+REFUSED = {
     "swapped": (GOOD, {"tls.crt": WEB.key, "tls.key": WEB.crt}, "not_loadable"),
     "file names": (GOOD, {"tls.crt": b"web.crt", "tls.key": b"web.key"}, "not_loadable"),
     "empty key": (GOOD, GOOD | {"tls.key": b""}, "not_loadable"),
@@ -59,24 +61,28 @@ UNDONE = {
     ),
     "no names": (GOOD, tls(hosts=()), "dns_names_lost"),
     "wildcard too high": (GOOD, tls(hosts=("*.test",)), "dns_names_lost"),
-}
-WARNED = {
-    "one name less": (GOOD, tls(hosts=HOSTS[:1]), "dns_names_lost"),
-    "wildcard narrowed": (tls(hosts=("*.example.test",)), GOOD, "dns_names_lost"),
-    "common name": (tls(name="a.test", hosts=()), tls(name="b.test", hosts=()), "dns_names_lost"),
-    "names of an expired one": (tls(age=91), tls(hosts=("a.test",)), "dns_names_lost"),
     "expired before": (tls(age=91), tls(age=92), "certificate_expired"),
-    "early before": (tls(age=-1), tls(age=-2), "certificate_not_yet_valid"),
+    "expired authority": ({"ca.crt": ROOT.crt}, {"ca.crt": OLD_ROOT.crt}, "certificate_expired"),
     "first version": ({}, GOOD | {"tls.key": b"null"}, "not_loadable"),
     "damaged before": (escaped(GOOD), escaped(tls(days=80)), "not_loadable"),
-    "escaped variable": (tls(names=VARIABLES), escaped(tls(names=VARIABLES)), "not_loadable"),
-    "encrypted, with a passphrase": (GOOD, ENCRYPTED | {"passphrase": b"pw"}, "not_loadable"),
-    "key of a ca removed": ({"ca.crt": ROOT.crt, "ca.key": ROOT.key}, {"ca.crt": ROOT.crt}, "pair_incomplete"),
-    "expired root": (GOOD, tls(OLD_ROOT) | {"ca.crt": OLD_ROOT.crt + ROOT.crt}, "certificate_expired"),
-    "expired cross-signature": (GOOD, tls(chain=MIDDLE.crt + OLD_CROSS_SIGNATURE.crt), "certificate_expired"),
+    "authority on one line": ({"ca.crt": ROOT.crt}, {"ca.crt": ROOT.crt.replace(b"\n", b" ")}, "not_loadable"),
+    "authority in base64": ({"ca.crt": ROOT.crt}, {"ca.crt": base64.b64encode(ROOT.crt)}, "not_loadable"),
     "json with a comma": ({"a": b'{"b": 1}'}, {"a": b'{"b": 1,}'}, "json_invalid"),
-    "json emptied": ({"a": b"[1]"}, {"a": b""}, "json_invalid"),
     "json nested without end": ({"a": b"[1]"}, {"a": b"[" * 100_000}, "json_invalid"),
+}
+MAY_BE_MEANT = {
+    "one name less": (GOOD, tls(hosts=HOSTS[:1])),
+    "wildcard narrowed": (tls(hosts=("*.example.test",)), GOOD),
+    "common name": (tls(name="a.test", hosts=()), tls(name="b.test", hosts=())),
+    "names of an expired one": (tls(age=91), tls(hosts=("a.test",))),
+    "early before": (tls(age=-1), tls(age=-2)),
+    "escaped variable": (tls(names=VARIABLES), escaped(tls(names=VARIABLES))),
+    "encrypted, with a passphrase": (GOOD, ENCRYPTED | {"passphrase": b"pw"}),
+    "key of a ca removed": ({"ca.crt": ROOT.crt, "ca.key": ROOT.key}, {"ca.crt": ROOT.crt}),
+    "expired root": (GOOD, tls(OLD_ROOT) | {"ca.crt": OLD_ROOT.crt + ROOT.crt}),
+    "expired cross-signature": (GOOD, tls(chain=MIDDLE.crt + OLD_CROSS_SIGNATURE.crt)),
+    "text around an expired one": ({"a": OLD_ROOT.crt}, {"a": b"# ours\n" + OLD_ROOT.crt}),
+    "json to yaml": ({"a": b'{"b": 1}'}, {"a": b"b: 1"}),
 }
 SILENT = {
     "renewed": (GOOD, tls(kind="ed25519")),
@@ -100,25 +106,16 @@ SILENT = {
 }
 
 
-async def found(before, after):
-    return {(warning.code, is_defect) for warning, is_defect in await checks.check(after, NOW_MS, before)}
+@pytest.mark.parametrize("case", REFUSED)
+async def test_harmful_change_is_a_defect(case):
+    before, after, code = REFUSED[case]
+    assert (await checks.check(after, before, NOW))[0].code == code
 
 
-@pytest.mark.parametrize("case", UNDONE | WARNED)
-async def test_harmful_change_is_a_defect_unless_that_is_a_guess(case):
-    before, after, code = (UNDONE | WARNED)[case]
-    assert await found(before, after) == {(code, case in UNDONE)}
-
-
-@pytest.mark.parametrize("case", SILENT)
-async def test_ordinary_change_gets_no_warning(case):
-    assert not await found(*SILENT[case])
-
-
-async def test_change_of_another_field_is_never_a_defect():
-    versions = [after for _, after, _ in (UNDONE | WARNED).values()]
-    for fields in (*versions, *ORDINARY.values(), *MISMATCHED.values(), *GUESSED.values()):
-        assert not any(is_defect for _, is_defect in await found(fields, fields | {"password": b"x"}))
+@pytest.mark.parametrize("case", SILENT | MAY_BE_MEANT)
+async def test_other_change_is_none(case):
+    before, after = (SILENT | MAY_BE_MEANT)[case]
+    assert await checks.check(after, before, NOW) == []
 
 
 async def test_expiry_follows_the_path_across_fields():

@@ -2,7 +2,6 @@
 
 import base64
 import collections
-import contextlib
 import random
 import re
 import ssl
@@ -12,12 +11,12 @@ from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 
 from raftsafe.node.certificates import checks
 
-from ....fakes.certificates import NOW_MS, issue
+from ....fakes.certificates import issue
+from .samples import NOW
 
 pytestmark = pytest.mark.slow
 
 LAYOUTS = 600
-NO_CHECK_TIME = 0x200000  # X509_V_FLAG_NO_CHECK_TIME, which `ssl` does not name
 ROOT = issue("root", ca=True, days=3650)
 LEAVES = [issue(kind, ROOT, kind=kind) for kind in ("ec", "rsa", "ed25519")]
 FORMER = issue("former", ROOT)
@@ -96,7 +95,7 @@ def openssl_loads(directory, fields, names):
     return True
 
 
-async def test_pair_is_undone_only_if_openssl_no_longer_loads_it(tmp_path):
+async def test_pair_is_refused_only_if_openssl_no_longer_loads_it(tmp_path):
     outcomes, wrong = collections.Counter(), []
     for seed in range(LAYOUTS):
         rng = random.Random(seed)
@@ -105,36 +104,17 @@ async def test_pair_is_undone_only_if_openssl_no_longer_loads_it(tmp_path):
         before[names[1]] += FORMER.key
         fields, steps = layout(rng, names)
         loads = openssl_loads(tmp_path, fields, names)
-        found = await checks.check(fields, NOW_MS, before)
-        defect = checks.defect(found, fields)
-        # OpenSSL finds a key after some damaged blocks and not after others, so those only get a warning.
+        found = await checks.check(fields, before, NOW)
+        # A truncated block is refused even where OpenSSL skips it.
+        defect = [finding for finding in found if not loads or finding.code != "pem_truncated"]
+        # OpenSSL finds a key after some damaged blocks and not after others, so those are accepted.
         follows_damage = names[0] != names[1] and any(edits for name, _, _, edits in steps[:-1] if name == names[1])
-        is_caught = defect or (found and follows_damage)
+        is_caught = defect or follows_damage
         outcomes[loads] += 1
         if defect if loads else not is_caught:
             wrong.append((seed, defect, steps))
     assert not wrong
     assert min(outcomes[True], outcomes[False]) > LAYOUTS / 5
-
-
-def handshake_succeeds(directory, fields, root):
-    """Return whether OpenSSL loads the pair, and a client that trusts only the root accepts its chain."""
-    if not openssl_loads(directory, fields, NAMES[0]):
-        return False
-    server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    server.load_cert_chain(*(directory / name for name in NAMES[0]))
-    client.load_verify_locations(cadata=root.crt.decode())
-    client.check_hostname = False
-    client.verify_flags |= NO_CHECK_TIME
-    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
-    ends = client.wrap_bio(down, up), server.wrap_bio(up, down, server_side=True)
-    try:
-        for end in ends * 2:
-            with contextlib.suppress(ssl.SSLWantReadError):
-                end.do_handshake()
-    except ssl.SSLCertVerificationError:
-        return False
-    return True
 
 
 CUTS = {
@@ -147,7 +127,7 @@ CUTS = {
 
 @pytest.mark.parametrize("cut", CUTS)
 @pytest.mark.parametrize("damaged", ["intermediate", "root", "block after the key"])
-async def test_truncated_block_is_undone_only_if_a_handshake_fails(tmp_path, damaged, cut):
+async def test_truncated_block_after_a_whole_one_is_found(damaged, cut):
     middle = issue("intermediate", ROOT, ca=True, days=1000)
     leaf = issue("web", middle)
     before = {"tls.crt": leaf.crt + middle.crt + ROOT.crt, "tls.key": leaf.key}
@@ -157,6 +137,4 @@ async def test_truncated_block_is_undone_only_if_a_handshake_fails(tmp_path, dam
         "block after the key": {"tls.key": leaf.key + CUTS[cut](leaf.crt)},
     }
     fields = before | changes[damaged]
-    found = await checks.check(fields, NOW_MS, before)
-    assert handshake_succeeds(tmp_path, before, ROOT)
-    assert found and bool(checks.defect(found, fields)) != handshake_succeeds(tmp_path, fields, ROOT)
+    assert (await checks.check(fields, before, NOW))[0].code == "pem_truncated"

@@ -19,7 +19,6 @@ from raftsafe.node.store.command_bytes import encode
 from raftsafe.node.store.verdict import Passed, Proof, Untried
 from raftsafe.node.writes.generated.steps import next_step
 
-from .....fakes.certificates import issue
 from ..leader import PROOFS, WEB, entry, started
 
 pytestmark = pytest.mark.slow
@@ -281,34 +280,20 @@ def test_the_condition_names_no_pod_of_another_namespace(look: Any, leader: Any)
     assert "another namespace" in look() and "bank" not in look()
 
 
-@pytest.mark.parametrize("has_value", [True, False])
-def test_canary_of_a_mismatched_certificate_gets_events_and_is_not_applied_again(
-    api: Any, server: Any, reconciler: SecretReconciler, has_value: bool
+@pytest.mark.parametrize("canary", [True, False])
+@pytest.mark.parametrize("value", [b"${PW}", b""])
+def test_unusable_value_stalls_the_resource_until_it_is_allowed(
+    look: Any, api: Any, server: Any, value: bytes, canary: bool
 ) -> None:
-    def declare(certificate: bytes) -> None:
-        sealed = seal(server.node.sealing.public, "shop/db", {"tls.crt": certificate, "tls.key": issue("one").key})
-        resource = manifest("shop/db", sealed, (), KEPT, "Delete")
-        api.cluster.put(*KEY[:2], {**(api.cluster.read(*KEY) or resource), "spec": resource["spec"] | {"canary": True}})
-        reconciler.reconcile("shop/db")
-
-    if has_value:
-        declare(issue("one").crt)
-    declare(issue("two").crt)
-    index = server.node.store.index
-    reconciler.reconcile("shop/db")
-    assert server.node.store.index == index
-    condition, stalled = api.cluster.read(*KEY)["status"]["conditions"]
-    assert stalled["type"] == "Stalled"
-    assert condition["reason"] == "CanaryUndone" and "does not match" in condition["message"]
-    events = {event["reason"] for event in api.cluster.list("", "events", "") if "does not match" in event["message"]}
-    assert events == {"InvalidCertificate", "CanaryUndone"}
-
-
-def test_broken_json_is_not_called_a_certificate(look: Any, api: Any) -> None:
-    look(b'{"user": "web"}', canary=False)
-    look(b'{"user": "web"')
-    events = api.cluster.list("", "events", "")
-    assert [event["reason"] for event in events if "JSON" in event["message"]] == ["InvalidJSON"]
+    look(b"three", canary=False)  # as long as the placeholder, so that only a comparison tells them apart
+    refused = look(sealed=seal(server.node.sealing.public, "shop/db", {"pw": value}), canary=canary)
+    assert refused.startswith("False Invalid") and "allowSuspicious" in refused
+    assert api.cluster.read(*KEY)["status"]["conditions"][-1]["type"] == "Stalled"
+    resource = api.cluster.read(*KEY)
+    assert look() == refused and api.cluster.read(*KEY)["status"] == resource["status"]
+    assert server.node.value("shop/db") == {"pw": b"three"}
+    assert look(allowSuspicious=True, canary=False).startswith("True Stored")
+    assert look(allowSuspicious=False).startswith("True Stored") and server.node.value("shop/db") == {"pw": value}
 
 
 def test_status_does_not_name_the_workload_of_another_namespace(look: Any, leader: Any) -> None:
