@@ -21,6 +21,7 @@ RUNS = {
     "tests.bench.footprint": "--quick --only node --only version",
     "tests.bench.aged_node": "--quick",
     "tests.bench.large_objects": "--quick --only volumes|sidecars|list --release=",
+    "tests.bench.beside_release": "--quick --only commands",
 }
 
 

@@ -1,4 +1,7 @@
-"""Writes the sidecar's log to standard error, one line per event."""
+"""Writes the sidecar's log to standard error, one line per event.
+
+The process of an HTTP notification imports this module too, and `logging` would cost it 1.7 MiB.
+"""
 
 import sys
 from collections.abc import Sequence

@@ -32,7 +32,7 @@ class Cost(NamedTuple):
 def run(plan: Plan, said: Callable[[str], None]) -> list[Line]:
     applied, restored = [], []
     with pods.memory() as folder:
-        declared, key, backup = (str(folder / name) for name in ("secrets.yaml", "recovery.key", "store.backup"))
+        declared, key, backup = (str(folder / file) for file in ("secrets.yaml", "recovery.key", "store.backup"))
         Path(declared).write_text(declaration(plan.applied), "ascii")
         for number in range(plan.repetitions):
             said(f"apply: {number + 1} of {plan.repetitions}: {plan.applied} secrets")
@@ -50,12 +50,18 @@ def run(plan: Plan, said: Callable[[str], None]) -> list[Line]:
     ]
 
 
+def name(number: int) -> str:
+    return f"bench/s-{number:06}"
+
+
+def value() -> str:
+    """Return a random value. It starts with a letter, so that YAML reads it as a string."""
+    return "v" + os.urandom(SIZE // 2).hex()[1:]
+
+
 def declaration(count: int) -> str:
     """Each secret has one random value and one grant."""
-    entries = (
-        f"  bench/s-{number:06}:\n    value: {os.urandom(SIZE // 2).hex()}\n    for: [bench/web]\n"
-        for number in range(count)
-    )
+    entries = (f"  {name(number)}:\n    value: {value()}\n    for: [bench/web]\n" for number in range(count))
     return "secrets:\n" + "".join(entries)
 
 

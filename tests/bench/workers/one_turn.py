@@ -1,8 +1,10 @@
 """Measures one figure in a new store, and prints it. beside_release.py runs this file with the code of each version.
 
-The imports are absolute, so that they find that version's product and its benchmarks.
+With `store`, it measures nothing, and only keeps a store running. The imports are absolute, so that they find
+that version's product and its benchmarks.
 """
 
+import json
 import statistics
 import sys
 
@@ -36,7 +38,17 @@ def sidecar_kib() -> float:
     return sidecars.median(sidecars.measure()).pss
 
 
+def keep_store() -> None:
+    """Print how to reach a new store and the IDs of its processes, and stop it at the end of standard input."""
+    with cluster.three() as store:
+        print(json.dumps({"env": store.client_env(), "pids": cluster.api(store).pids}), flush=True)
+        sys.stdin.read()
+
+
 FIGURES = {"puts": puts_per_second, "delivery": delivery_ms, "sidecar": sidecar_kib}
 
 if __name__ == "__main__":
-    print(FIGURES[sys.argv[1]]())
+    if sys.argv[1] == "store":
+        keep_store()
+    else:
+        print(FIGURES[sys.argv[1]]())
