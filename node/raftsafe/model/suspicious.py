@@ -16,8 +16,8 @@ from raftsafe.model.errors import Rejected
 from raftsafe.sidecar.wire import names
 
 WAY_IN: Final = "use --allow-suspicious (in the API allow_suspicious, in a SafeSecret allowSuspicious)"
+UNSET_VARIABLE: Final = "check for a variable that is not set"
 
-# The expressions are compiled on first use, because `safe` imports this module for every write.
 _PLACEHOLDER: Final = b"|".join(
     (
         rb"\$\{[A-Za-z_][\w.]*+(?:[:?-][^{}\n]*+)?\}",  # envsubst, Flux and Compose
@@ -63,10 +63,14 @@ def describe_field(field: str) -> str:
     return "the value" if field == names.PLAIN_FIELD else f"the field {field}"
 
 
+def only_white_space(field: str) -> Mistake:
+    return Mistake(f"{describe_field(field)} has only white space", UNSET_VARIABLE)
+
+
 def find_mistake(field: str, value: bytes) -> Mistake | None:
     what = describe_field(field)
     if value.isspace():
-        return Mistake(f"{what} has only white space", "check for a variable that is not set")
+        return only_white_space(field)
     if _is_unfilled(value):
         remedy = "run the step that fills it in, such as `envsubst` or `helm template`"
         return Mistake(f"{what} has a placeholder that was not filled in", remedy)

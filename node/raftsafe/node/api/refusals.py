@@ -48,11 +48,14 @@ class Stored(NamedTuple):
 
 def may_refuse(request: Request) -> bool:
     """Return whether a value is worth comparing with the current version, and not only with the local copy."""
-    return bool(request.blank_fields) or any(
-        not value or pem.may_have_blocks(value) or comparison.is_broken_json(value) or suspicious.find_mistake(*item)
-        for item in request.fields.items()
-        if (value := item[1]) is not None
-    )
+    values = ((field, value) for field, value in request.fields.items() if value is not None)
+    return bool(request.blank_fields) or any(_may_be_unusable(field, value) for field, value in values)
+
+
+def _may_be_unusable(field: str, value: bytes) -> bool:
+    if not value or pem.may_have_blocks(value) or comparison.is_broken_json(value):
+        return True
+    return suspicious.find_mistake(field, value) is not None
 
 
 async def check(name: str, request: Request, fields: Fields, stored: Stored, times: comparison.Times) -> None:
@@ -72,11 +75,10 @@ async def check(name: str, request: Request, fields: Fields, stored: Stored, tim
             continue
         if not value and stored.has_value(field):
             cause = f"{suspicious.describe_field(field)} is empty, and would replace a stored value"
-            raise _refusal(
-                name, request, suspicious.Mistake(cause, "check for a variable that is not set"), EMPTY_VALUE
-            )
-        if value.isspace() and (mistake := suspicious.find_mistake(field, value)):
+            mistake = suspicious.Mistake(cause, suspicious.UNSET_VARIABLE)
             raise _refusal(name, request, mistake, EMPTY_VALUE)
+        if value.isspace():
+            raise _refusal(name, request, suspicious.only_white_space(field), EMPTY_VALUE)
 
 
 async def _check_contents(
