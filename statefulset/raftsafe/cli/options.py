@@ -117,9 +117,18 @@ _namespace_option = click.option(
 secret_argument = combine(click.argument("name", type=arguments.SECRET, metavar="NAMESPACE/NAME"), _namespace_option)
 
 
+class _SecretNames(click.Argument):
+    """Skips kubectl's word for the kind, because `delete secret db -n shop` must not delete shop/secret."""
+
+    def type_cast_value(self, ctx: click.Context, value: Any) -> Any:
+        starts_with_kind = isinstance(value, tuple) and len(value) > 1 and value[0] in ("secret", "secrets")
+        return super().type_cast_value(ctx, value[1:] if starts_with_kind else value)
+
+
 def _secret_names(metavar: str, *, required: bool) -> Any:
     return click.argument(
         "names",
+        cls=_SecretNames,
         type=arguments.SECRET,
         nargs=-1,
         required=required,

@@ -12,13 +12,15 @@ from typing import Any
 
 import click
 
-from raftsafe.cli import arguments, global_options, habits, help_sections
+from raftsafe.cli import arguments, global_options, help_sections, option_forms
 from raftsafe.client.errors import ClientError, reading
 from raftsafe.terminal import output, reader
 
 REPEATABLE_OPTIONS = ("timeout",)
 """Options that may be repeated without a note, so that a user can override the value in a shell alias."""
 _NAMESPACE_OPTIONS = ("-n", "--namespace")
+_DELIVERING_COMMANDS = ("put", "patch", "apply", "rotate", "rollback", "undelete", "grant", "promote", "undo")
+"""The commands after which a user may want to wait for the pods."""
 
 Parse = Callable[[click.Context, list[str]], list[str]]
 
@@ -69,7 +71,7 @@ def _describe_unknown_option(ctx: click.Context, args: list[str], error: click.N
         return f"{problem}; put it after the command, or name the store's own namespace with --store-namespace"
     if may_quote and _has_option(ctx, ctx.command, option):  # click has refused it here, so it is a subcommand's
         return f"{problem}; put it after the command"
-    if option == "--wait" and ctx.command.name in habits.DELIVERING_COMMANDS:
+    if option == "--wait" and ctx.command.name in _DELIVERING_COMMANDS:
         return f"{problem}; run `safe rollout status NAME --wait` afterward"
     similar = " or ".join(_matching_long_options(ctx.command, option) or error.possibilities or ())
     if similar:
@@ -148,7 +150,7 @@ def _note_repeated(ctx: click.Context, args: list[str]) -> list[str]:
 
 
 class Command(click.Command):
-    """A command that accepts the style of kubectl, and never quotes an argument in an error."""
+    """A command that never quotes an argument in an error."""
 
     allow_extra_args = True  # `parse_args` refuses them, because click would print them
     reminder = ""
@@ -167,7 +169,7 @@ class Command(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the arguments. Refuse extra ones, and two inputs that would read the same pipe."""
         if not ctx.resilient_parsing:
-            args = habits.translate_command_args(self, args)
+            args = option_forms.translate(self, args)
             _parse_without_quoting(_note_repeated, ctx, list(args), self.reminder)
         rest = _parse_without_quoting(super().parse_args, ctx, args, self.reminder)
         if ctx.args and not ctx.resilient_parsing:
@@ -216,23 +218,18 @@ class Group(click.Group):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if not ctx.resilient_parsing:
-            args = habits.translate_group_args(args, self.list_commands(ctx))
             _parse_without_quoting(_note_repeated, ctx, list(args), "")
         return _parse_without_quoting(super().parse_args, ctx, args, "")
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Find a command by its name or alias. Raises click.UsageError, with a suggestion, for an unknown one."""
+        """Find a command. Raises click.UsageError for an unknown one, with click's suggestions but without the word."""
         known = self.list_commands(ctx)
-        if args and habits.ALIASES.get(args[0]) in known and args[0] not in known:
-            args = [habits.ALIASES[args[0]], *args[1:]]
-        if args and args[0] not in known and not ctx.resilient_parsing:
-            advice = habits.ADVICE.get(f"{ctx.command_path} {args[0]}")
-            if advice:
-                raise click.UsageError(f"there is no such command; {advice}", ctx)
-            suggestion = habits.suggest_command(args[0], known)
-            advice = f"; did you mean `{ctx.command_path} {suggestion}`?" if suggestion else ""
+        if args[0] not in known and not ctx.resilient_parsing:
+            similar = click.NoSuchCommand(args[0], possibilities=known).possibilities or ()
+            suggestions = " or ".join(f"`{ctx.command_path} {name}`" for name in similar)
+            advice = f"; did you mean {suggestions}?" if suggestions else ""
             raise click.UsageError(f"there is no such command{advice}", ctx)
         return super().resolve_command(ctx, args)
 

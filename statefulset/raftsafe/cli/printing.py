@@ -1,4 +1,4 @@
-"""Prints tables and errors, honoring `-o name` and `--no-headers`. habits.py translates `-o json` into --json."""
+"""Prints tables and errors, honoring `-o name` and `--no-headers`. option_forms.py handles `-o json`."""
 
 import sys
 from collections.abc import Callable, Iterable, Sequence

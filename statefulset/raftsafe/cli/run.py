@@ -9,7 +9,7 @@ lazy import traceback
 
 import click
 
-from raftsafe.cli import habits
+from raftsafe.cli import option_forms
 from raftsafe.cli.group import extra_of, safe
 from raftsafe.cli.options import Changes
 from raftsafe.cli.printing import print_error
@@ -41,7 +41,7 @@ def run(args: Sequence[str]) -> int:
 
 def _run_and_report(args: Sequence[str]) -> int:
     """Run the command, print any error, and return the exit code."""
-    as_json = habits.wants_json(args)
+    as_json = option_forms.wants_json(args)
     try:
         result = safe.main(args=list(args), prog_name="safe", standalone_mode=False)
         if not output.flush():

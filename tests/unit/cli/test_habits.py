@@ -19,21 +19,13 @@ def two(safe):
 @pytest.mark.parametrize(
     ("typed", "meant"),
     [
-        ("list -A", "list"),
-        ("ls", "list"),
         ("list -n a", "list --namespace a"),
-        ("get a b", "get a/b"),
         ("get b -n a", "get a/b"),
-        ("get secret a/b", "get a/b"),
-        ("get secret b -n a", "get a/b"),
         ("get -n a secret/b", "get a/b"),
-        ("describe a/b", "get a/b"),
         ("get a/b -o json", "get a/b --json"),
         ("list -ojson", "list --json"),
         ("list --output=json", "list --json"),
         ("history -n a b --output json", "history a/b --json"),
-        ("help get", "get --help"),
-        ("version", "--version"),
     ],
 )
 def test_harmless_kubectl_forms_are_accepted(two, typed, meant):
@@ -44,15 +36,10 @@ def test_harmless_kubectl_forms_are_accepted(two, typed, meant):
 @pytest.mark.parametrize(
     ("typed", "pointer"),
     [
-        ("rm a/b", "`safe delete`"),
-        ("remove a/b", "`safe delete`"),
-        ("create a/b", "`safe put`"),
-        ("edit a/b", "`safe patch`"),
+        ("rm a/b", "`safe --help`"),
+        ("get secret b -n a", "usage: safe get"),
         ("get a/b -o yaml", "--json"),
         ("get b", "NAMESPACE/NAME"),
-        ("get secrets", "`safe list`"),
-        ("get secrets -A", "`safe list`"),
-        ("get secrets -n a", "`safe list -n NAMESPACE`"),
         ("list a", "-n NAMESPACE"),
         ("get c/d -n a", "its namespace differs from -n"),
         ("put a/b --from-literal=x=hunter2", "the second word after the command"),
@@ -109,8 +96,8 @@ def test_revealed_json_says_that_it_is_base64(two):
 
 def test_a_dash_is_standard_input_everywhere(two, server):
     assert two("put", "a/b", "--file", "-", stdin=b"x").code == 0 and server.node.value("a/b") == {"value": b"x"}
-    assert two("put", "a/b", "--from-file", "y=-", stdin=b"z").code == 0 and server.node.value("a/b") == {"y": b"z"}
-    assert two("put", "a/b", "--from-file", "y=-", "--field", "z", stdin=b"z").code == 2
+    assert two("put", "a/y", "--from-file", "y=-", stdin=b"z").code == 0 and server.node.value("a/y") == {"y": b"z"}
+    assert two("put", "a/y", "--from-file", "y=-", "--field", "z", stdin=b"z").code == 2
 
 
 @pytest.mark.parametrize("form", [["--json"], ["-o", "json"], ["-ojson"], ["--output=json"]])

@@ -57,32 +57,13 @@ def test_another_wrong_name_is_not_blamed_on_the_place_of_the_namespace(error_of
 
 @pytest.mark.parametrize(
     ("typed", "expected"),
-    [
-        ("read a/b", "`safe get`"),
-        ("kv put a/b key=hunter2", "`safe get`, `safe put`"),
-        ("login hunter2", "uses your kubeconfig"),
-        ("unseal hunter2", "need no unsealing"),
-        ("operator unseal hunter2", "need no unsealing"),
-        ("completion bash", "_SAFE_COMPLETE=bash_source"),
-        ("rename a/b a/c", "moving.md#rename-a-secret"),
-        ("mv a/b a/c", "moving.md#rename-a-secret"),
-        ("cp a/b a/c", "--if-version 0"),
-        ("env a/b", "`safe run "),
-        ("diff a/b", "`safe history NAME`"),
-        ("prune", "`safe list --unused`"),
-        ("ptu a/b", "`safe put`"),
-        ("delte a/b", "`safe delete`"),
-        ("undo a/b", "`safe rollout undo`"),
-        ("promote a/b", "`safe rollout promote`"),
-        ("rollout history a/b", "`safe history`"),
-        ("rollout restart a/b", "`kubectl rollout restart`"),
-    ],
+    [("ptu a/b", "`safe put`"), ("delte a/b", "`safe delete`"), ("rollout promot a/b", "`safe rollout promote`")],
 )
-def test_a_command_of_another_tool_gets_advice(error_of, typed, expected):
-    error = error_of(typed)
+def test_a_mistyped_command_gets_a_suggestion(error_of, typed, expected):
+    error = error_of(f"{typed} hunter2")
     assert expected in error and "hunter2" not in error
 
 
-@pytest.mark.parametrize("word", ["reload", "release", "repair", "merge", "review"])
-def test_another_word_is_not_taken_for_a_typo(error_of, word):
-    assert "did you mean" not in error_of(word)
+def test_a_word_that_resembles_a_command_is_not_repeated(error_of):
+    error = error_of("history42")
+    assert "`safe history`" in error and "history42" not in error
