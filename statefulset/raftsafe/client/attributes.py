@@ -6,7 +6,6 @@ All spellings are derived from the names in model/attributes.py. A name that end
 it. `given()` returns those that are not UNSET.
 """
 
-import datetime
 import re
 import time
 from collections.abc import Mapping
@@ -39,15 +38,14 @@ def is_time(name: str) -> bool:
     return name.endswith("_ms")
 
 
-def parse_date(text: str, *, end: bool) -> int | None:
-    """Convert a UTC date such as 2027-01-31 to its first millisecond, or with `end` to its last.
+def parse_time(text: str, *, end: bool) -> int | None:
+    """Convert a time with a zone, or a UTC date, to milliseconds since the epoch. Returns None for any other text.
 
-    A range therefore includes both of its dates. Returns None if the text is not a date, and raises ValueError if the
-    day does not exist.
+    A date such as 2027-01-31 means its first millisecond, or with `end` its last, so a range includes both dates.
     """
-    if not re.fullmatch(_DATE, text):
-        return None
-    return round(datetime.datetime.fromisoformat(f"{text}T{'23:59:59.999' if end else '00:00'}Z").timestamp() * 1000)
+    if re.fullmatch(_DATE, text):
+        text += "T23:59:59.999Z" if end else "T00:00Z"
+    return timestamps.milliseconds(text)
 
 
 def is_end(name: str) -> bool:
@@ -151,22 +149,15 @@ def _from_spec_value(name: str, value: Any) -> Any:
             return durations.to_stored(str(value))
         except ValueError as error:
             raise ValueError(f"spec.{_SPEC_KEYS[name]}: {error}") from None
-    return _parse_time(name, value) if is_time(name) else value
+    return _parse_spec_time(name, str(value)) if is_time(name) else value
 
 
-def _parse_time(name: str, text: Any) -> int:
+def _parse_spec_time(name: str, text: str) -> int:
     """Parse a date or time from a spec into ms since the epoch. Raises ValueError with a message for users."""
     key = _SPEC_KEYS[name]
-    if problem := timestamps.zone_problem(str(text)):
-        raise ValueError(f"spec.{key} {problem}; {timestamps.ZONE_HINT}")
-    try:
-        if (ms := parse_date(text, end=is_end(name))) is not None:
-            return ms
-        if (ms := timestamps.milliseconds(text)) is not None:
-            return ms
-        moment = datetime.datetime.fromisoformat(text)
-    except TypeError, ValueError:
-        raise ValueError(f"spec.{key} is not a time; use for example 2030-01-31 or 2030-01-31T12:00:00Z") from None
-    if moment.tzinfo is None:
+    if timestamps.lacks_zone(text):
         raise ValueError(f"spec.{key} has no time zone; {timestamps.ZONE_HINT}")
-    return round(moment.timestamp() * 1000)
+    ms = parse_time(text, end=is_end(name))
+    if ms is None:
+        raise ValueError(f"spec.{key} is not a time; use for example 2030-01-31 or 2030-01-31T12:00:00Z")
+    return ms

@@ -262,7 +262,7 @@ def test_controller_cannot_delete_bound_backup_volume_of_a_live_namespace(user, 
         ({"notBefore": "2030-01-01", "expires": "2030-01-01"}, True),
         ({"notBefore": "2030-01-01T12:00:00Z", "expires": "2030-01-01"}, True),
         ({"notBefore": "2030-01-02", "expires": "2030-01-01"}, False),
-        ({"notBefore": "2030-01-01", "expires": "2030-01-02 00:00:00 +0000 UTC"}, True),
+        ({"notBefore": "2030-01-01", "expires": "2030-01-02 00:00:00+00:00"}, True),
     ],
 )
 def test_a_window_that_never_opens_is_refused(window, good):
@@ -282,13 +282,10 @@ def test_a_window_that_never_opens_is_refused(window, good):
 @pytest.mark.parametrize(
     ("moment", "cause"),
     [
-        ("2030-01-31 12:00:00 CST", "has an ambiguous time zone abbreviation"),
-        ("Thu Jan 31 12:00:00 CEST 2030", "has an ambiguous time zone abbreviation"),
-        ("Thu, 31 Jan 2030 12:00:00 EST", "has an ambiguous time zone abbreviation"),
+        ("2030-01-31T12:00:00", "has no time zone"),
         ("2030-01-31 12:00:00", "has no time zone"),
-        ("2030-01-31 12:00:00 -0600 CST", ""),
-        ("Thu Jan 31 12:00:00 UTC 2030", ""),
-        ("Jan 31 12:00:00 2030 GMT", ""),
+        ("2030-01-31 12:00:00 -0600", ""),
+        ("2030-01-31 12:00:00Z", ""),
     ],
 )
 def test_a_wrong_time_zone_is_named_as_by_the_cli(key, moment, cause):
@@ -296,4 +293,5 @@ def test_a_wrong_time_zone_is_named_as_by_the_cli(key, moment, cause):
     schema = version["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"][key]
     assert any(re.search(form["pattern"], moment) for form in schema["anyOf"] if "pattern" in form)
     broken = [each for each in schema["x-kubernetes-validations"] if not evaluate(each["rule"], self=moment)]
-    assert "".join(each["message"].partition(";")[0] for each in broken) == cause == timestamps.zone_problem(moment)
+    assert "".join(each["message"].partition(";")[0] for each in broken) == cause
+    assert timestamps.lacks_zone(moment) == bool(cause)

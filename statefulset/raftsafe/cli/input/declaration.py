@@ -228,8 +228,8 @@ def _parse_attribute(name: str, key: str, spec: dict[str, Any]) -> Any:
     if isinstance(text, str) and not (is_time and times.is_duration(text)):
         with contextlib.suppress(ValueError):
             return times.parse_attribute(key, str(text), 0)
-    if is_time and isinstance(text, str) and (problem := timestamps.zone_problem(text)):
-        raise usage(f"`{word}` of {name} {problem}", timestamps.ZONE_HINT)
+    if is_time and isinstance(text, str) and timestamps.lacks_zone(text):
+        raise usage(f"`{word}` of {name} has no time zone", timestamps.ZONE_HINT)
     if is_time:
         raise usage(
             f"`{word}` of {name} {tree.place_of(spec, word)} is not a time",

@@ -3,12 +3,8 @@
 A time without a zone is refused: it would depend on where the command runs. A date is a whole day in UTC.
 
 `RECIPE` has the attributes that are rotation settings.
-
-Besides RFC 3339, a time can be written as `2027-01-31 13:00:00 +0100 CET`, `Sun, 31 Jan 2027 12:00:00 +0000`, `Sun Jan
-31 12:00:00 UTC 2027`, `Jan 31, 2027 12:00 UTC` or `Jan 31 12:00:00 2027 GMT`.
 """
 
-import contextlib
 import time
 from collections.abc import Callable
 from typing import Any, Final
@@ -16,7 +12,7 @@ from typing import Any, Final
 import click
 import msgspec
 
-from raftsafe.cli import habits, options
+from raftsafe.cli import option_forms, options
 from raftsafe.client import attributes, timestamps
 from raftsafe.model import durations
 from raftsafe.model.attributes import KEPT, RECIPE, Attributes
@@ -59,11 +55,7 @@ def parse(text: str, now: float, *, end: bool = False) -> int | None:
     nanoseconds = duration.nanoseconds(text)
     if nanoseconds is not None and nanoseconds <= _MAX_DURATION_NANOSECONDS:
         return round((now + nanoseconds / duration.SECOND) * 1000)
-    ms = None
-    with contextlib.suppress(ValueError, OverflowError):  # no such day
-        ms = timestamps.milliseconds(text)
-        if ms is None:
-            ms = attributes.parse_date(text, end=end)
+    ms = attributes.parse_time(text, end=end)
     if ms is None or ms < 0:
         raise ValueError(FORMAT_HINT)
     return ms
@@ -91,7 +83,7 @@ def parse_attribute(name: str, text: str, now: float) -> Any:
 
 def _parse_switch(text: str) -> bool:
     """Raises ValueError."""
-    is_on = habits.SWITCH_WORDS.get(text.lower())
+    is_on = option_forms.SWITCH_WORDS.get(text.lower())
     if is_on is None:
         raise ValueError("expected yes or no")
     return is_on
@@ -99,8 +91,9 @@ def _parse_switch(text: str) -> bool:
 
 def option_error(text: str, expected: str) -> click.BadParameter:
     """Build the error for an option whose time was refused. It says what is `expected`, unless the zone is at fault."""
-    problem = timestamps.zone_problem(text)
-    return click.BadParameter(f"the time {problem}; {timestamps.ZONE_HINT}" if problem else expected)
+    if timestamps.lacks_zone(text):
+        return click.BadParameter(f"the time has no time zone; {timestamps.ZONE_HINT}")
+    return click.BadParameter(expected)
 
 
 def _collect_attribute(ctx: click.Context, param: click.Parameter, text: str | None) -> None:

@@ -24,19 +24,13 @@ NOW = 1_800_000_000.25
         ("1.5h", 1_800_005_400_250),
         ("2d3h", 1_800_183_600_250),
         ("2027-01-31T10:00:00.123456789Z", 1_801_389_600_123),
-        ("2027-01-31 10:00:00 +0000 UTC", 1_801_389_600_000),
-        ("2027-01-31 11:00:00.5 +0100 CET m=+0.000012", 1_801_389_600_500),
-        ("2027-01-31 07:00:00 -0300 -03", 1_801_389_600_000),
-        ("Sun, 31 Jan 2027 12:00:00 +0200", 1_801_389_600_000),
-        ("Sun, 31 Jan 2027 10:00:00 GMT", 1_801_389_600_000),
-        ("Mon Feb  1 10:00:00 UTC 2027", 1_801_476_000_000),
-        ("Jan 31, 2027 10:00 UTC", 1_801_389_600_000),
-        ("Jan 31 10:00:00 2027 GMT", 1_801_389_600_000),
+        ("2027-01-31 11:00:00 +0100", 1_801_389_600_000),
+        ("2027-01-31T10:00Z", 1_801_389_600_000),
         ("never", None),
     ],
 )
 def test_valid_times_are_parsed(text, ms):
-    assert times.parse(text, NOW) == ms and not timestamps.zone_problem(text)
+    assert times.parse(text, NOW) == ms and not timestamps.lacks_zone(text)
 
 
 @pytest.mark.parametrize(
@@ -60,8 +54,7 @@ def test_valid_times_are_parsed(text, ms):
         "99999999999999999999y",
         "2027-02-30T00:00:00Z",
         "1969-12-31T23:59:59Z",
-        "2027-01-31T12:00Z",
-        "2027-W05-7T12:00:00Z",
+        "2027-01-31 10:00:00 +0000 UTC",
         "٣d",
     ],
 )
@@ -70,19 +63,8 @@ def test_invalid_times_are_refused(text):
         times.parse(text, NOW)
 
 
-@pytest.mark.parametrize(
-    ("text", "cause"),
-    [
-        ("2099-01-31T12:00:00", "no time zone"),
-        ("2099-01-31 12:00:00.123456789", "no time zone"),
-        ("2099-01-31T12:00", "no time zone"),
-        ("Sat Jan 31 12:00:00 2099", "no time zone"),
-        ("Sat, 31 Jan 2099 12:00:00", "no time zone"),
-        ("2099-01-31 12:00:00 CST", "ambiguous time zone"),
-        ("Sat Jan 31 12:00:00 CET 2099", "ambiguous time zone"),
-    ],
-)
-def test_every_reader_of_times_names_the_zone_as_the_cause(text, cause, tmp_path, capsys):
+@pytest.mark.parametrize("text", ["2099-01-31T12:00:00", "2099-01-31 12:00:00.123456789", "2099-01-31T12:00"])
+def test_every_reader_of_times_names_the_zone_as_the_cause(text, tmp_path, capsys):
     file = tmp_path / "secrets.yaml"
     file.write_text(f"secrets:\n  a/b:\n    value: x\n    expires: {text}\n")
     for words in (
@@ -93,11 +75,11 @@ def test_every_reader_of_times_names_the_zone_as_the_cause(text, cause, tmp_path
         ["audit", "exposure", "--until", text],
         ["apply", "-f", str(file)],
     ):
-        assert run(words) == 2 and cause in capsys.readouterr().err, words
-    with pytest.raises(ValueError, match=f"spec.expires has .*{cause}"):
+        assert run(words) == 2 and "no time zone" in capsys.readouterr().err, words
+    with pytest.raises(ValueError, match="expires has no time zone"):
         attributes.from_spec({"expires": text})
 
 
-@pytest.mark.parametrize("text", ["soon", "2027-02-30T00:00:00Z", "2027-01-31T12:00+01:00", "Feb 30 10:00:00 2027 GMT"])
+@pytest.mark.parametrize("text", ["soon", "2027-02-30T00:00:00Z", "20270131", "Jan 31 10:00:00 2027 GMT"])
 def test_other_mistakes_are_not_blamed_on_the_zone(text, capsys):
     assert run(["put", "a/b", "--expires", text]) == 2 and "expected a time" in capsys.readouterr().err
