@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from msgspec import to_builtins
+from msgspec.structs import replace
 
 from raftsafe.cli.commands.versions import _default_rollback_version
 from raftsafe.client.errors import ClientError
@@ -17,6 +18,7 @@ from raftsafe.node.store.verdict import Verdict
 from raftsafe.node.writes.committer import AuditEvent
 from raftsafe.node.writes.generated.steps import next_step
 
+from ...unit.node.api.defective import proposed_as_defective
 from .intent import ALWAYS, Expected, Intent
 from .world import APPLIER, DAY_MS, GRANT, HOUR_MS, NAME, World
 
@@ -62,7 +64,17 @@ def command(name: str, **options):
 
 
 async def send(world: World, route, body=None, **more) -> dict:
-    return to_builtins(await world.request(route, body, **more))
+    return to_builtins(await world.request(route, _allowing_any_applier(world, body), **more))
+
+
+def _allowing_any_applier(world: World, body):
+    """An applier without an overlap must be asked for, and its states are explored too."""
+    if isinstance(body, requests.Apply):
+        return replace(body, secrets=tuple(_allowing_any_applier(world, each) for each in body.secrets))
+    if not isinstance(body, requests.Put | requests.Patch | requests.Declared):
+        return body
+    has_applier = body.applier or (world.record and world.record.attributes.applier)
+    return replace(body, allow_suspicious=True) if has_applier else body
 
 
 def skips_canary(intent: Intent, answer: dict) -> bool:
@@ -95,6 +107,8 @@ async def put(world, intent, settings=None, canary=False, pause=False, keep_wind
     canary = canary or (existed and intent.requires_canary(world.now_ms) and not body.no_canary)
     if keep_window:
         window = intent.kept_window_on_trial if canary else intent.kept_window
+    else:
+        window = tuple(given or kept for given, kept in zip(window, intent.window_after_put(world.now_ms), strict=True))
     expected = Expected(fields, window)
     untried = answer.get("untried", False)
     intent = intent.on_trial(expected, untried, pause=pause) if canary else intent.for_all_pods(expected)
@@ -115,7 +129,7 @@ async def put_again(world, intent, canary=False, pause=False):
     body = requests.Put(fields=fields, grants=(GRANT,), canary=canary, pause=pause)
     answer = await send(world, routes.PUT_SECRET, body)
     canary = canary or intent.requires_canary(world.now_ms)
-    intent, expected = intent.but(granted=True), Expected(fields, ALWAYS)
+    intent, expected = intent.but(granted=True), Expected(fields, intent.window_after_put(world.now_ms))
     if answer["version"] == record.version:  # its canary goes on
         return Done(intent.repeated(pause=pause), None, answer)
     is_tried, untried = canary and not answer.get("nothing_to_try"), answer.get("untried", False)
@@ -142,7 +156,13 @@ async def apply(world, intent, settings, canary=False, pause=False, repeat=False
     fields = {"password": repeated.written["password"] if repeat else world.new_value()}
     tries_write = world.record is not None and state_of(world.record).phase is Phase.CANARY
     declared = requests.Declared(
-        name=NAME, fields=fields, grants=(GRANT,), canary=asks_for_canary, pause=pause, **settings
+        name=NAME,
+        fields=fields,
+        grants=(GRANT,),
+        canary=asks_for_canary,
+        pause=pause,
+        allow_suspicious=repeat,
+        **settings,
     )
     (answer,) = (await send(world, routes.APPLY, requests.Apply(secrets=(declared,))))["secrets"]
     intent, wrote_values = intent.but(granted=True), answer["result"] in ("created", "updated")
@@ -170,7 +190,7 @@ async def apply(world, intent, settings, canary=False, pause=False, repeat=False
     )
 
 
-# Defective certificates
+# Defective certificates, as a node of 0.11.0 proposes them during an upgrade
 
 
 def truncated_certificate(world: World) -> dict[str, bytes]:
@@ -180,24 +200,31 @@ def truncated_certificate(world: World) -> dict[str, bytes]:
     return {"password": TRUNCATED + world.new_value().hex().encode()}
 
 
+async def send_defective(world: World, route, body) -> dict:
+    with proposed_as_defective():
+        return await send(world, route, body)
+
+
 @command("put --canary a truncated certificate")
 async def put_defective(world, intent):
-    body = requests.Put(fields=truncated_certificate(world), grants=(GRANT,), canary=True)
-    answer = await send(world, routes.PUT_SECRET, body)
+    body = requests.Put(fields=truncated_certificate(world), grants=(GRANT,), canary=True, allow_suspicious=True)
+    answer = await send_defective(world, routes.PUT_SECRET, body)
     return undone_at_once(intent.but(granted=True), body.fields, answer)
 
 
 @command("apply a truncated certificate with canary")
 async def apply_defective(world, intent):
-    declared = requests.Declared(name=NAME, fields=truncated_certificate(world), canary=True, **OVERLAP | TRIED)
-    (answer,) = (await send(world, routes.APPLY, requests.Apply(secrets=(declared,))))["secrets"]
+    declared = requests.Declared(
+        name=NAME, fields=truncated_certificate(world), canary=True, allow_suspicious=True, **OVERLAP | TRIED
+    )
+    (answer,) = (await send_defective(world, routes.APPLY, requests.Apply(secrets=(declared,))))["secrets"]
     return undone_at_once(intent, declared.fields, answer)
 
 
 @command("patch --canary a truncated certificate")
 async def patch_defective_with_canary(world, intent):
-    body = requests.Patch(fields=truncated_certificate(world), canary=True)
-    return undone_at_once(intent, body.fields, await send(world, routes.PATCH_SECRET, body))
+    body = requests.Patch(fields=truncated_certificate(world), canary=True, allow_suspicious=True)
+    return undone_at_once(intent, body.fields, await send_defective(world, routes.PATCH_SECRET, body))
 
 
 def undone_at_once(intent: Intent, fields: dict[str, bytes], answer: dict) -> Done:
@@ -308,7 +335,7 @@ async def rollback(world, intent, choose, named):
     except ClientError:
         raise NotApplicable from None
     was_held_back = world.record.deleted
-    answer = await send(world, routes.ROLLBACK, requests.Rollback(to=to))
+    answer = await send(world, routes.ROLLBACK, requests.Rollback(to=to if named else None))
     expected = intent.known[to]._replace(window=intent.kept_window)
     return Done(intent.for_all_pods(expected), None if was_held_back else Action.ROLLBACK, answer, named)
 

@@ -59,6 +59,14 @@ class Intent:
         """The window of a version on trial, from such a command. It is that of the version which it replaces."""
         return self.trial.window if self.trial else self.kept_window
 
+    def window_after_put(self, now_ms: int) -> tuple[int | None, int | None]:
+        """The window of a put that names none: that of the version which all pods have, or else of the newest one."""
+        if self.deleted or self.newest is None:
+            return ALWAYS
+        start, end = (self.settled or self.newest).window
+        is_in_use = (start or 0) <= now_ms and (end is None or now_ms < end)
+        return (start, end) if is_in_use else self.newest.window
+
     def but(self, **changes) -> Intent:
         return dataclasses.replace(self, **changes)
 

@@ -105,6 +105,9 @@ def no_canary_reaches_all_pods(step: Step) -> None:
 def old_values_return_only_on_request(step: Step) -> None:
     intent, done = step.intent_before, step.done
     returned = step.after.values & intent.gone
+    had_key = step.before.settled is None or "key" in step.before.settled.fields
+    if done.action in (Action.APPLY, Action.APPLY_CANARY) and not had_key:
+        returned -= {version.fields.get("key") for version in step.after.versions}  # it returns with its field
     if not returned or done.names_old_values or step.after.record.deleted:
         return
     require(done.action is Action.ROLLBACK, "a retired, undone or replaced value returns")

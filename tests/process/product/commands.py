@@ -158,16 +158,17 @@ class Commands:
             self.seen["repeated put"] += 1
         grants = grants and frozenset(grants) | (there.grants if there else frozenset())  # --for must name them all
         words = ["put", name, "--from-json", "-", *self.window_options(window)]
-        words += ["--keep-window"] * (KEEP in window) + ["--canary"] * canary + ["--pause"] * pause
+        words += ["--canary"] * canary + ["--pause"] * pause
         words += [word for grant in sorted(grants or ()) for word in ("--for", grant)]
         if model.requires_canary(there, checks.now()) and not canary:
             words += ["--no-canary"] * no_canary
             canary = not no_canary
             self.seen["put with --no-canary" if no_canary else "put that gets a canary"] += 1
-        options = {"grants": grants, "window": window, "canary": canary, "pause": pause, **self.new(name)}
+        options = {"grants": grants, "canary": canary, "pause": pause, **self.new(name)}
 
         def written(one):
-            after = model.put(one, fields, **options)
+            after = model.put(one, fields, window=model.window_of_put(one, window, options["now"]), **options)
+            after = model.written(one, after, options["now"], names_grants=bool(grants))
             return model.with_verdict(after, "untried no_canary") if "--no-canary" in words else after
 
         said = self.change(name, words, written, dict(fields), named=not canary)
@@ -193,8 +194,12 @@ class Commands:
         every = changes | ({remove: None} if remove else {})
         words += ["--canary"] * canary + ["--pause"] * pause
         canary = canary or model.requires_canary(self.state.get(name), checks.now())
-        options = canary, checks.now(), pause
-        said = self.change(name, words, lambda one: model.patch(one, every, window, *options), changes)
+        now = checks.now()
+
+        def patched(one):
+            return model.written(one, model.patch(one, every, window, canary, now, pause), now)
+
+        said = self.change(name, words, patched, changes)
         self.seen["patch with a canary"] += bool(said and canary)
 
     def always_canary(self, name, is_required):
@@ -205,9 +210,11 @@ class Commands:
 
     def window_step(self, name, window):
         window = self.window(window)
-        self.change(
-            name, ["patch", name, *self.window_options(window)], lambda one: model.patch(one, {}, window), free=True
-        )
+
+        def patched(one):
+            return model.written(one, model.patch(one, {}, window), checks.now())
+
+        self.change(name, ["patch", name, *self.window_options(window)], patched, free=True)
 
     def expire(self, name):
         """Time alone takes a secret away."""
@@ -249,7 +256,7 @@ class Commands:
         self.change(
             name,
             words,
-            lambda one: model.rollback(one, to or model.previous(one), with_grants),
+            lambda one: model.rollback(one, to or model.previous(one, with_grants), with_grants),
             named=bool(to),
         )
 
@@ -315,6 +322,7 @@ class Commands:
                 secret, words[each] = model.apply(
                     state.get(each), fields, grants, window, canary, pause, **self.new(each)
                 )
+                secret = model.written(state.get(each), secret, checks.now(), names_grants=grants is not None)
             except Refused as refused:
                 codes = codes - {""} | {refused.args[0], "usage"}
                 continue

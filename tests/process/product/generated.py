@@ -16,11 +16,14 @@ class Generating(Operations):
     def generated(self, name, node, key):
         """It begins with any secret, and purges it at the end, so that no other step meets a rotation."""
         self.quota(name, default=False, secrets="unlimited", size="unlimited")
-        if model.requires_canary(self.state.get(name), now=0):  # the model has no canaries of rotations
+        there = self.state.get(name)
+        has_other_field = there and not there.deleted and "y" in dict(there.current.fields)  # the put would remove it
+        if has_other_field or model.requires_canary(there, now=0):  # the model has no canaries of rotations
             self.purge(name)
         new, there = f"{name}:{'?' * 16}", self.state.get(name)
         grants = frozenset({"demo/*"}) | (there.grants if there else frozenset())
         words = ["put", name, "--generate", f"x={name}:[a-z]{{16}}", "--overlap", "1s"]
+        words += ["--not-before", "never", "--expires", "never"]
         words += [word for grant in sorted(grants) for word in ("--for", grant)]
         options = {"grants": grants, **self.new(name)}
         if not self.change(name, words, lambda one: model.put(one, _fields(new, new, new), **options), named=True):

@@ -242,6 +242,34 @@ def put(
     return secret if grants is None else replace(secret, grants=grants, undecided=False)
 
 
+def written(before, after, now, *, names_grants=True):
+    """Return `after`, the result of a put, a patch or an apply, unless that has an effect which it does not name."""
+    if before is None or after == before:
+        return after
+    if before.grants and after.grants and before.settled() and is_open(before.settled()[1], now):
+        start = (after.trial.window if after.trial else after.window)[0]
+        if start is not None and now < start:
+            raise Refused("invalid")
+    if after.current.number != before.current.number:
+        end = after.window[1]
+        if end is not None and end <= now and end in (before.window[1], before.trial and before.trial.window[1]):
+            raise Refused("invalid")
+        if before.deleted and before.grants and not names_grants:
+            raise Refused("deleted")
+    return after
+
+
+def window_of_put(secret, window, now):
+    """A put takes the bounds that it does not name from the version that all pods have, or else from the newest one."""
+    if secret is None or secret.deleted:
+        return merged_window(ALWAYS, window)
+    settled = secret.settled()
+    window = merged_window(settled[1] if settled and is_open(settled[1], now) else secret.window, window)
+    if window[1] is not None and window[1] <= now:
+        raise Refused("invalid")
+    return window
+
+
 def patch(secret, changes, window, canary=False, now=0, pause=False):
     """`changes`: field -> value, None to remove it."""
     merged_window(ALWAYS, window)  # a request that contradicts itself is refused before the secret is looked at
@@ -323,7 +351,7 @@ def is_blocked(secret, granted):
     return bool(granted) and not can_prove(granted) and not secret.trial.pause
 
 
-def previous(secret):
+def previous(secret, with_grants=False):
     """Return the version that a rollback restores by default."""
     older = [one for one in existing(secret, deleted_too=True).versions[:-1] if one.past != "tried"]
     if secret.canary:
@@ -335,6 +363,8 @@ def previous(secret):
         raise Refused("not_found")  # a quota has removed the previous version
     if chosen.past == "deleted" and not secret.deleted:
         raise Refused("conflict")
+    if chosen.fields == secret.current.fields and not (secret.trial or secret.deleted or with_grants):
+        raise Refused("conflict")  # it would not go back
     return chosen.number
 
 

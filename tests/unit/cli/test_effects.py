@@ -31,7 +31,7 @@ def notes(safe, server):
 def test_commands_during_a_canary_say_what_became_of_it(notes):
     notes("put", *ROTATING, "--canary")
     assert "the canary of payments/db continues; pods outside the canary get version 3" in notes("rotate", "--now")
-    assert "is cancelled, and version 4 is discarded" in notes("put", stdin=b"for all")
+    assert "is cancelled, and version 4 is discarded" in notes("put", "--field", "key", stdin=b"for all")
 
 
 def test_commands_during_a_rotation_say_what_became_of_it(notes):
@@ -43,7 +43,7 @@ def test_commands_during_a_rotation_say_what_became_of_it(notes):
 
 
 def test_apply_says_that_it_cancels_a_canary(notes, safe):
-    notes("put", "--canary", stdin=b"on trial")
+    notes("put", "--field", "key", "--canary", stdin=b"on trial")
     result = safe("apply", "-f", "-", stdin=b"secrets: {payments/db: {fields: {value: declared}}}")
     assert "the canary of payments/db is cancelled, and version 2 is discarded" in result.error
 
@@ -56,7 +56,7 @@ def test_rollback_warns_that_it_brings_back_a_replaced_key(notes):
 
 
 def test_rollback_says_what_became_of_the_rotation_settings(notes):
-    notes("put", stdin=b"a mistake")
+    notes("put", "--from-env-file", "-", stdin=b"value=mistake")
     assert "rotation settings of that version apply again" in notes("rollback")
     assert "no longer generates or rotates" in notes("rollback")
 
@@ -68,56 +68,14 @@ def test_shorter_period_says_that_a_rotation_is_due(notes, server, monkeypatch):
     assert "a rotation of payments/db is due" in notes("patch", "--rotate-every", "1d")
 
 
-def test_rollback_of_a_canary_does_not_advise_going_further_back(notes):
-    notes("put", *ROTATING, "--canary")
-    assert "further back" not in notes("rollback")
-
-
 def test_undone_canary_names_who_undid_it_once(notes, safe):
     notes("put", *ROTATING, "--canary")
     notes("rollout undo")
     assert "the canary of version 2 was undone by " in safe("get", NAME).text
 
 
-LATER = json.dumps({"secrets": {NAME: {"fields": {"value": "declared"}, "not-before": "2099-01-01"}}}).encode()
-
-
-@pytest.mark.parametrize(
-    ("line", "warns"),
-    [
-        ("put NAME --not-before 2h", True),
-        ("patch NAME --not-before 2h", True),
-        ("patch NAME --field user --not-before 2h", True),
-        ("apply -f -", True),
-        ("apply -f - --dry-run", True),
-        ("put NAME --not-before 2020-01-01", False),
-        ("put NAME --not-before 2h --canary", False),
-        ("put NAME --not-before 2h --applier payments/applier", False),
-        ("put payments/new --not-before 2h", False),
-    ],
-)
-def test_write_for_a_later_time_warns_if_pods_lose_their_version(notes, safe, server, line, warns):
-    result = safe(*line.replace("NAME", NAME).split(), stdin=LATER)
-    assert result.code == 0, result.error
-    assert (" lose it until " in result.error) == warns
-    has_value = server.node.store.get(NAME).released().is_valid(server.node.clock.wall_ms())
-    assert has_value == (not warns or "--dry-run" in line)
-
-
-@pytest.mark.parametrize("command", ["apply", "patch"])
-def test_later_time_warns_although_a_canary_runs(notes, safe, command):
-    def apply(date):
-        declared = {"fields": {"value": "tried"}, "canary": True, "not-before": date}
-        return safe("apply", "-f", "-", stdin=json.dumps({"secrets": {NAME: declared}}).encode()).error
-
-    assert " lose it until " not in apply("2099-01-01" if command == "apply" else "never")
-    said = apply("2099-02-01") if command == "apply" else notes("patch", "--not-before", "1h")
-    assert " lose it until " in said
-    assert "also those outside the canary" in said
-
-
 def test_advice_for_an_applier_without_overlap_keeps_the_written_password(notes, safe, server):
-    notes("patch", "--applier", "payments/applier")
+    notes("patch", "--applier", "payments/applier", "--allow-suspicious")
     warning = notes("put", "--field", "key", stdin=b"chosen")
     assert "refuses" in warning and "--generate FIELD=PATTERN --overlap DURATION" in warning
     stalled = replace(server.node.store.get(NAME), grants=("payments/*",), applying=Applying(1, 1, 1, "unhealthy"))

@@ -73,7 +73,6 @@ YAML = "printf 'secrets: {a/n: {value: x}}' | safe apply -f -"
         ("safe delete a/b; safe delete a/b", "get a/b"),
         ("safe delete a/b; safe get a/b", "get a/b"),
         ("safe delete a/b; safe explain a/x a/b", "get a/b --reveal"),
-        ("printf 2 | safe put a/b --field other", "get a/b --reveal --field value"),
         ("printf 2 | safe put a/n", "explain a/x a/n"),
         ("printf 2 | safe patch a/b --field vlaue", "get a/b --reveal --field value"),
         ("safe grant a/b 'a/*'; safe revoke a/b a/x", "list"),

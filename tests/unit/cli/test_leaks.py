@@ -160,7 +160,7 @@ def test_cli_leaks_no_value_on_any_path(everything, make_safe, server, nowhere, 
     for args in (
         ["get", "a/b"],
         ["history", "a/d"],
-        ["rollback", "a/d"],
+        ["rollback", "a/d", "--to", "1"],
         ["list"],
         ["status"],
         ["sidecars"],

@@ -6,12 +6,12 @@ NAME = "payments/db"
 
 
 @pytest.mark.parametrize("repeats", [1, 12])
-def test_rollback_keeps_a_repeated_value_and_prints_the_command_for_the_last_different_one(safe, server, repeats):
+def test_rollback_to_a_repeated_value_fails_and_prints_the_command_for_the_last_different_one(safe, server, repeats):
     for value in (b"oldest", b"older", b"current", *[b"current"] * repeats):
         assert safe("put", NAME, stdin=value).code == 0
     for _ in range(2):
         done = safe("rollback", NAME)
-        assert done.code == 0 and "the value is unchanged" in done.error
+        assert done.code == 1 and "would not go back" in done.error
         assert server.node.value(NAME) == {"value": b"current"}
     followed = safe(*done.error.rpartition(": safe ")[2].split())
     assert (followed.code, followed.error) == (0, "")
@@ -22,7 +22,7 @@ def test_rollback_says_so_if_no_version_differs(safe):
     for _ in range(2):
         assert safe("put", NAME, stdin=b"same").code == 0
     done = safe("rollback", NAME)
-    assert done.code == 0 and "the value is unchanged" in done.error and "--to" not in done.error
+    assert done.code == 1 and "safe history" in done.error
 
 
 @pytest.mark.parametrize("command", ["put", "patch"])

@@ -63,7 +63,8 @@ def test_a_change_without_an_answer_may_have_been_made(safe, server):
     """The leader has it in its log and hears from nobody: what it sends later is carried out."""
     server.node.raft.hang = 30.0
     result = with_growing_timeout(
-        lambda seconds: safe("put", "a/b", "--timeout", str(seconds), stdin=b"1"), lambda _: server.node.raft.hanging
+        lambda seconds: safe("put", "a/b", "--from-env-file", "-", "--timeout", str(seconds), stdin=b"a=1"),
+        lambda _: server.node.raft.hanging,
     )
     assert result.code == 3 and "may have been made" in result.error and "could be reached" not in result.error
     server.node.raft.hang = 0.0
@@ -74,12 +75,12 @@ def test_a_change_without_an_answer_may_have_been_made(safe, server):
 @pytest.mark.slow
 def test_a_change_that_is_interrupted_may_have_been_made(safe, server):
     server.node.raft.hang = 30.0
-    line = [INSTALLED, "put", "a/b", "--timeout", "60"]
+    line = [INSTALLED, "put", "a/b", "--from-env-file", "-", "--timeout", "60"]
     running = subprocess.Popen(
         line, env=safe.env, stdin=subprocess.PIPE, stderr=subprocess.PIPE, preexec_fn=interruptible
     )
     assert running.stdin is not None
-    running.stdin.write(b"1")
+    running.stdin.write(b"a=1")
     running.stdin.close()
     until(lambda: server.node.raft.hanging, "the put is in flight")
     running.send_signal(signal.SIGINT)

@@ -81,10 +81,10 @@ def test_amended_pod_keeps_its_other_json_keys(node):
     ],
 )
 def test_request_omits_default_values(node, line, target, body):
-    read_for_warnings = [("/v1/secrets/a/b?consistency=local", None)] if body else []
-    if line.startswith("purge"):  # it names what uses the secret
-        read_for_warnings = [("/v1/secrets/a/b", None)]
-    assert node(line, WRITTEN, stdin=b"v")[1] == [*read_for_warnings, (target, body)]
+    # A put looks for the fields that it would remove, and a purge for what uses the secret.
+    read_first = [("/v1/secrets/a/b", None)] if line.startswith(("put", "purge")) else []
+    answer = SECRET | WRITTEN | {"fields": []} if line.startswith("put") else WRITTEN
+    assert node(line, answer, stdin=b"v")[1] == [*read_first, (target, body)]
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,17 @@ from raftsafe.model.api.queries import DeleteQuery
 from raftsafe.model.api.requests import Nothing
 from raftsafe.model.attributes import NONE, ONLY_APPLIER_KEPT, WINDOW_KEPT, Attributes
 from raftsafe.model.errors import DECIDE_ANEW, Rejected, Retry
-from raftsafe.node.api import always_canary, auth, context, refusals, repeats, rollbacks, secret_reads, values
+from raftsafe.node.api import (
+    always_canary,
+    auth,
+    context,
+    recovery_key,
+    refusals,
+    repeats,
+    rollbacks,
+    secret_reads,
+    values,
+)
 from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.store import canary_requirement, commands, effects
 from raftsafe.node.store.commands import Origin
@@ -55,7 +65,7 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
             kept.check_fields(
                 call.name, dict(record.fields), record.attributes, {*call.body.fields, *call.body.patterns}
             )
-        call.body = _with_kept_settings(record, call.body)
+        call.body = _with_kept_settings(record, call.body, commands.time_ms(origin))
     answer = await _put(api, call, origin, record, adds_canary=adds_canary)
     if adds_canary and answer.version > 1:  # the retry of a put that created the secret finds a record too
         return always_canary.with_warning(answer)
@@ -68,7 +78,7 @@ def _depends_on_stored(record: Record | None, body: requests.Put) -> bool:
     return record is not None and (record.attributes is not NONE or record.verified or record.differs_by_pod)
 
 
-def _with_kept_settings(record: Record, body: requests.Put) -> requests.Put:
+def _with_kept_settings(record: Record, body: requests.Put, now_ms: int) -> requests.Put:
     """Return the put with the rotation settings and the validity window that it omits."""
     if record.attributes is NONE and not record.differs_by_pod:  # the common case
         return body
@@ -76,8 +86,9 @@ def _with_kept_settings(record: Record, body: requests.Put) -> requests.Put:
     base = record if body.canary or is_first else record.settled()
     change = kept.rotation_settings(base.attributes, body, body.fields)
     if record.differs_by_pod and not body.keep_window:
-        # The put discards the version that waits, so it must not wait for the start time of that one.
-        not_before_ms, expires_ms = (record if is_first else record.released()).attributes.window
+        # The put discards the version that waits, so it takes the window of the one that pods have, if they have any.
+        in_use = record.released()
+        not_before_ms, expires_ms = (in_use if in_use.is_valid(now_ms) else record).attributes.window
         change = change.over(Attributes(not_before_ms=not_before_ms, expires_ms=expires_ms))
     return replace(body, keep_window=True, **change.given())
 
@@ -260,6 +271,7 @@ async def delete(api: AdminApi, call: Call[Nothing, DeleteQuery]) -> Written:
 
 async def _withdraw(api: AdminApi, command: commands.Delete | commands.Purge) -> Written:
     """Commit the command, and name the applier whose values it leaves valid."""
+    recovery_key.check_removal(command.name)
     applier = _applier_of(api.services.store.get(command.name))
     return replace(await api.commit(command), applier=applier)
 
@@ -283,6 +295,7 @@ async def rollback(api: AdminApi, call: Call[requests.Rollback, Nothing]) -> Wri
     The response names any retired generated values that become valid again.
     """
     name = call.name
+    recovery_key.check_rollback(name)
     origin = api.origin(call)
     if call.body.with_grants:
         await auth.require(api.services, routes.UPDATE_GRANT, name)

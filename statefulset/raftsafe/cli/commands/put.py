@@ -12,8 +12,7 @@ import click
 from msgspec.structs import replace
 
 from raftsafe.cli import answers, arguments, effects, following, options, parsing
-from raftsafe.cli.advice import write_warnings
-from raftsafe.cli.advice.write_report import Report
+from raftsafe.cli.advice import write_report
 from raftsafe.cli.input import times
 from raftsafe.cli.input.fields import (
     NAMING_OPTIONS,
@@ -24,13 +23,13 @@ from raftsafe.cli.input.fields import (
     source_options,
 )
 from raftsafe.client import allowing, attributes, old_store
-from raftsafe.client.advice.write import Write
+from raftsafe.client.advice import write_notes
 from raftsafe.client.errors import REFUSED, ClientError, Tolerating, usage
 from raftsafe.model import kept
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import Written
-from raftsafe.model.attributes import Attributes
+from raftsafe.model.attributes import NONE, Attributes
 from raftsafe.model.errors import EMPTY_VALUE, Rejected
 from raftsafe.model.grants import uncovered
 from raftsafe.sidecar.wire import names
@@ -56,7 +55,7 @@ def _read_if_visible(client: Client, name: str) -> tuple[Secret | None, bool]:
 
 def _require_fields_kept(stored: Secret | None, sources: Sources) -> None:
     """Raise ClientError if the put would remove a field, as when it was meant to change only one."""
-    if stored is None or stored.deleted or _declares_whole_secret(sources):
+    if stored is None or stored.deleted:
         return
     written = {*sources.fields, *dict(sources.from_files), *dict(sources.generate)}
     if not sources.fields and (sources.file is not None or sources.generate_default or not written):
@@ -65,10 +64,6 @@ def _require_fields_kept(stored: Secret | None, sources: Sources) -> None:
         kept.check_fields(stored.name, (field.name for field in stored.fields), stored, written)
     except Rejected as error:
         raise ClientError(error.message, code=error.code, exit_code=REFUSED, hint=error.hint) from None
-
-
-def _declares_whole_secret(sources: Sources) -> bool:
-    return bool(sources.from_envs or sources.from_jsons or sources.from_dirs)
 
 
 def _require_grants_kept(name: str, stored: Secret | None, grants: Sequence[str]) -> None:
@@ -103,21 +98,14 @@ def _require_field_name(stored: Secret | None, sources: dict[str, Any]) -> None:
         raise usage(f"{stored.name} has the fields {', '.join(fields)}", "select one with --field; nothing was sent")
 
 
-def _will_be_tried(stored: Secret | None, change: Attributes, *, canary: bool, no_canary: bool) -> bool:
-    """Return whether a value that has not been typed yet is going to get a canary."""
-    if canary:
-        return True
-    return stored is not None and change.over(stored).requires_canary(verified=stored.verified) and not no_canary
-
-
-def _note_canary(client: Client, write: Write, answer: Written, *, with_plan: bool) -> None:
-    """Report why a write has no canary after all, or the plan of one that the command does not follow."""
+def _note_canary(client: Client, answer: Written, *, with_plan: bool) -> None:
+    """Report the plan of the canary that --canary has asked for, or why there is none."""
     if answer.nothing_to_try:
-        output.note(f"note: no canary: the value of {write.name} is the same as before, so there is nothing to try")
-    elif answer.untried and write.has_canary:
-        answers.note_canary_skipped(write.name)
-    elif write.request.canary and not answer.undone:
-        canary_notes.note_put(client, write.name, with_plan=with_plan, version=answer.version)
+        output.note(f"note: no canary: the value of {answer.name} is the same as before, so there is nothing to try")
+    elif answer.untried:
+        answers.note_canary_skipped(answer.name)
+    elif not answer.undone:
+        canary_notes.note_put(client, answer.name, with_plan=with_plan, version=answer.version)
 
 
 @click.command("put", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
@@ -180,27 +168,21 @@ def put(
     # Create the client before the prompt, so that nobody types a value and then learns that a setting is missing.
     client = click.get_current_context().with_resource(options.client(timeout))
     read_once = functools.cache(functools.partial(_read_if_visible, client, name))
-    stored = read_once()[0] if grants else None
-    _require_grants_kept(name, stored, grants)
-    # Only a replaced value can be missed by workloads, so a new secret starts no search for them.
-    is_new = if_version == 0 or (grants and stored is None)
-    report = Report(client, "" if is_new else name)
+    if grants:
+        _require_grants_kept(name, read_once()[0], grants)
     given = Sources(**sources)
-    named = _named_fields(sources)
-    if named or (sys.stdin and sys.stdin.isatty()):  # refuse and warn before the prompt, where the user can still stop
-        stored, _ = read_once()
-        _require_fields_kept(stored, given)
-    if named:
-        report.check_fields(stored, named, canary=_will_be_tried(stored, change, canary=canary, no_canary=no_canary))
+    is_whole = bool(given.from_envs or given.from_jsons or given.from_dirs)
+    if not is_whole and sys.stdin and sys.stdin.isatty():  # refuse before the prompt, where the user can still stop
+        _require_fields_kept(read_once()[0], given)
     values = FieldValues(given, in_store=attributes.rotates(change))
-    stored, is_visible = read_once()
+    stored, is_visible = (None, True) if is_whole else read_once()
     _require_fields_kept(stored, given)
     body = requests.Put(
         fields=values.data,
         grants=tuple(dict.fromkeys(grants)) or None,
         if_version=if_version,
         keep_window=keep_window,
-        keep_fields=not is_visible and not _declares_whole_secret(given),  # then only the store can tell
+        keep_fields=not is_visible,  # then only the store can tell
         canary=canary,
         pause=pause,
         no_canary=no_canary,
@@ -209,16 +191,13 @@ def put(
         **attributes.with_patterns(change, values.patterns, canary).given(),
     )
     old_store.refuse_for_patterns(client, body.patterns.values())
-    write = Write(name, body, stored, values.given_patterns)
-    report.before([write])
     answer = allowing.send(lambda put: client.send(routes.PUT_SECRET, name, put), body, _allowed(sources))
     times.note_resolved(name)
-    report.after([(write, answer)])
+    write_report.after(client, body, answer, values.given_patterns)
     with following.then_follow(client, [answer]):
         values.show(answer, f"{effects.describe_outcome(answer)} ({values.summary})", as_json)
-        _note_canary(client, write, answer, with_plan=not as_json)
-        if answer.version == 1 and not grants and not as_json:
-            output.note(f"no workload gets it yet; next: safe grant {name} NAMESPACE/SERVICEACCOUNT")
+        if canary:
+            _note_canary(client, answer, with_plan=not as_json)
 
 
 @click.command("patch", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
@@ -261,18 +240,12 @@ def patch(
     client = click.get_current_context().with_resource(options.client(timeout))
     takes_values = _takes_values(sources, remove, change)
     in_store = _generates_in_store(sources, change)
-    changes_fields = takes_values or bool(remove)
-    report = Report(client, name if changes_fields else "")
-    # These patches are refused below if they do not fit the stored fields.
-    is_checked = takes_values or attributes.rotates(change)
+    # These patches are checked against the stored fields.
+    is_checked = takes_values or bool(remove) or attributes.rotates(change)
     stored = _read_for_patch(client, name, in_store=in_store, is_checked=is_checked)
     values = None
     if takes_values:
         _require_field_name(stored, sources)
-        named = _named_fields(sources)
-        if named:  # warn before the prompt, where the user can still stop
-            is_tried = _will_be_tried(stored, change, canary=canary, no_canary=no_canary)
-            report.check_fields(stored, named, canary=is_tried)
         values = FieldValues(Sources(**sources), in_store=in_store)
     if stored is not None and values is not None and in_store:
         kept_patterns = {field: pattern for field, pattern in stored.patterns.items() if field not in remove}
@@ -287,20 +260,28 @@ def patch(
         body, no_canary=no_canary, blank_fields=values.blank if values else (), allow_suspicious=allow_suspicious
     )
     old_store.refuse_for_patterns(client, body.patterns.values())
-    generated = values.given_patterns if values else {}
-    write = Write(name, body, stored, generated)
-    report.before([write])
     answer = allowing.send(lambda patch: client.send(routes.PATCH_SECRET, name, patch), body, _allowed(sources))
     times.note_resolved(name)
-    report.after([(write, answer)])
+    write_report.after(client, body, answer, values.given_patterns if values else {})
+    if stored is not None:
+        _warn_of_layout(stored, body)
     text = f"{effects.describe_outcome(answer)} ({_describe_patch(values, remove, change)})"
     with following.then_follow(client, [answer]):
         if values is not None:
             values.show(answer, text, as_json)
         else:
             answers.show(answer, as_json, text)
-        if body.fields:
-            _note_canary(client, write, answer, with_plan=not as_json)
+        if canary and body.fields:
+            _note_canary(client, answer, with_plan=not as_json)
+
+
+def _warn_of_layout(stored: Secret, body: requests.Patch) -> None:
+    before = {field.name for field in stored.fields}
+    settings = body.over(stored.over(NONE))
+    kept_fields = before - stored.reserved
+    removed = {field for field, value in body.fields.items() if value is None}
+    after = {*kept_fields, *body.fields, *settings.patterns, *settings.companions} - removed
+    write_report.warn(stored.name, write_notes.about_layout(before, after))
 
 
 def _allowed(sources: Mapping[str, Any]) -> tuple[str, ...]:
@@ -325,21 +306,10 @@ def _keeps_all_values(stored: Secret, values: FieldValues, remove: Sequence[str]
 
 
 def _read_for_patch(client: Client, name: str, *, in_store: bool, is_checked: bool) -> Secret | None:
-    """Return the secret, or None if unknown. Raises ClientError unless only warnings depend on it."""
+    """Return the secret, or None if unknown. Raises ClientError."""
     if in_store:  # the request replaces all patterns, so the others must be known
         return answers.read_before_change(client, name)
-    if is_checked:
-        return _read_if_visible(client, name)[0]
-    return write_warnings.read_for_put(client, name)
-
-
-def _named_fields(sources: dict[str, Any]) -> dict[str, None]:
-    """Return the fields of --field, with unknown sizes, if no other option names any."""
-    used_options = [option for option in NAMING_OPTIONS if sources[option]]
-    if used_options != ["fields"]:
-        return {}
-    # An invalid name may be a misplaced value, which no warning may quote.
-    return {field: None for field in sources["fields"] if names.is_field(field)}
+    return _read_if_visible(client, name)[0] if is_checked else None
 
 
 def _require_generated_field(name: str, stored: Secret, change: Attributes) -> None:

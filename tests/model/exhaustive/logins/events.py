@@ -22,7 +22,7 @@ from .world import Backup, World
 PATTERNS = {"user": "app_[a-z]{10}", "password": "[a-z]{20}"}
 GENERATE = " ".join(f"--generate {field}={pattern}" for field, pattern in PATTERNS.items())
 OVERLAP = f"{GENERATE} --overlap 1h"
-NO_OVERLAP = f"{GENERATE} --rotate-every 30d"
+NO_OVERLAP = f"{GENERATE} --rotate-every 30d --overlap never"
 ACCESS = f"--for shop/{APPLICATION} --for shop/{APPLIER}"
 BY_HAND = b"shop"
 """The user name that the store has not generated."""
@@ -60,6 +60,8 @@ def change(world: World, line: str, stdin: bytes = b"") -> str:
     """Type a command, and return what it printed."""
     before = world.member.record
     code, text = world.safe(line, stdin)
+    if code and "its applier would" in text:  # the user insists, so that those states are explored too
+        code, text = world.safe(f"{line} --allow-suspicious", stdin)
     if code:
         after = world.member.record
         world.require((before and before.edited) == (after and after.edited), "safe fails, but changes the secret")
@@ -122,15 +124,25 @@ def put_by_hand(world):
 @event("put --canary without overlap", SETUP, options=f"{NO_OVERLAP} --canary")
 def put(world, options=OVERLAP):
     only_if(world.member.record and world.member.record.grants)
-    write(world, f"put {NAME} {options}")
+    _put_anew(world, options)
     world.ledger.is_withdrawn = False
+
+
+def _put_anew(world: World, options: str) -> None:
+    """Clear the schedule and the window unless `options` set them. Repeat the other fields, and a deletion's grants."""
+    record = world.member.record
+    more = [f"{option} never" for option in ("--rotate-every", "--not-before", "--expires") if option not in options]
+    more += [f"--for {grant}" for grant in record.grants] if record and record.deleted else []
+    others = {field: value.decode() for field, value in newest(world).items() if field in ("host", "key")}
+    more += ["--from-json -"] if others else []
+    write(world, f"put {NAME} {options} {' '.join(more)}", json.dumps(others).encode() if others else b"")
 
 
 @event("put --applier")
 def put_with_applier(world):
     """The manual's command."""
     only_if(not world.ledger.has_applier or not world.member.record)
-    write(world, f"put {NAME} {OVERLAP} --rotate-every 30d --applier shop/{APPLIER} {ACCESS}")
+    _put_anew(world, f"{OVERLAP} --rotate-every 30d --applier shop/{APPLIER} {ACCESS}")
     world.ledger.has_applier, world.ledger.is_granted, world.ledger.is_withdrawn = True, True, False
 
 

@@ -34,7 +34,6 @@ SEQUENCES = [
     "two passwords, both in use | apply from Git for later | put --canary | rotate --force",
     "two passwords and a canary | the applier is deleted | put | a standby takes over",
     "two passwords, one staged | the applier is deleted | web goes offline or returns | put a value that expires",
-    "two passwords and a canary | put --not-before | add or remove the applier | put --applier",
     "two passwords, both in use | put --canary",
     "two passwords and a canary | put --canary",
     "two passwords, one staged | web goes offline or returns | the canary fails",
@@ -45,7 +44,6 @@ SEQUENCES = [
     "released canary | put --canary | the canary fails",
     "released canary | the applier is deleted | put --canary | a healthy applier starts",
     "canary of another pattern | the canary is released | the worker restarts | rotate --now | the canary fails",
-    "no application runs | put a value that expires | patch --canary | patch --expires never",
     "set by hand | add or remove the applier | patch --canary | put --not-before",
     "set by hand | add or remove the applier | patch --canary | apply from Git for later",
     "canary at startup | rollback",
@@ -91,7 +89,6 @@ SEQUENCES = [
     "set by hand | put --applier | the worker restarts | the overlap passes | restore",
     "idle | put | the worker restarts | the worker starts beside a stale member | the overlap passes",
     "recreated from Git | put --not-before",
-    "idle | put --not-before | add or remove the applier",
     "idle | put --not-before | rotate --force",
     "idle | put with a user name | the worker restarts | put with a user name",
     "idle | the applier is deleted | add or remove the applier | web goes offline or returns | rotate"
@@ -120,12 +117,10 @@ SEQUENCES = [
     "idle | it expires | put --not-before without overlap | put --canary",
     "three logins in use | put without overlap | put --canary | put --not-before",
     "two logins in use | put --not-before | rotate --force | rollback",
-    "refused value | apply from Git for later | add or remove the applier | restore",
     "three logins in use | put --not-before without overlap | revoke or grant | apply from Git for later",
     "two logins in use | add or remove the applier | put --canary | add or remove the applier",
     "three logins in use | revoke or grant | patch a refused password | apply from Git for later",
     "scheduled without overlap | put --canary | rotate --force | rollback",
-    "scheduled without overlap | add or remove the applier | add or remove the applier | restore",
     "recreated from Git | put --not-before without overlap | put --canary --not-before | put --canary",
     "three logins in use | revoke or grant | put --canary | revoke or grant",
     "three logins in use | revoke or grant | put --canary --not-before | revoke or grant",
@@ -340,7 +335,7 @@ def test_restore_names_a_recreated_secret_that_the_backup_lacks():
     with new_worlds() as loop:
         world = reach(loop, "idle")
         happen(world, events.lose_everything)
-        world.safe("apply -f -", json.dumps({"secrets": {"shop/newer": declared}}).encode())
+        world.safe("apply -f - --allow-suspicious", json.dumps({"secrets": {"shop/newer": declared}}).encode())
         text = world.safe("backup restore -", world.outside.backup.file).text
     assert "shop/newer: the backup lacks it" in text
 
@@ -485,15 +480,16 @@ def test_restore_replaces_a_leaked_login_that_a_rollback_has_brought_back():
 
 
 @pytest.mark.parametrize("earlier", ["first-and-long-enough", "refused"])
-def test_apply_of_a_later_window_alone_withdraws_the_secret_and_says_so(earlier):
+def test_apply_of_a_later_window_alone_is_refused(earlier):
     with new_worlds() as loop:
         world = start(loop, WEB)
         for password in ("first-and-long-enough", earlier, "second-and-long-enough"):
             declare(world, user="shop", password=password)
         declared = {"fields": {"user": "shop", "password": password}, "not-before": events.in_seconds(world, 3000)}
-        text = events.change(world, "apply -f -", json.dumps({"secrets": {NAME: declared}}).encode())
+        with pytest.raises(events.NothingHappens, match="pods would lose"):
+            events.change(world, "apply -f -", json.dumps({"secrets": {NAME: declared}}).encode())
         world.settle()
-        assert "so pods lose it" in text and not world.pods[WEB].files
+        assert world.pods[WEB].files
 
 
 @pytest.mark.parametrize("write", ["rotate --now", "put without overlap"])
@@ -687,14 +683,11 @@ def test_apply_says_that_it_has_kept_a_later_start():
         assert f"is not valid before {start_time}" in world.transcript[-1]
 
 
-def test_dry_run_warns_that_a_later_window_withdraws_the_secret():
+def test_applier_is_not_removed_while_it_keeps_a_scheduled_version_from_pods():
     with new_worlds() as loop:
-        world = start(loop, WEB)
-        fields = {"user": "shop", "password": "first-and-long-enough"}
-        declare(world, **fields)
-        declared = {"fields": fields, "not-before": events.in_seconds(world, 3000)}
-        text = events.change(world, "apply -f - --dry-run", json.dumps({"secrets": {NAME: declared}}).encode())
-        assert "so pods lose it" in text
+        world = reach(loop, "scheduled without overlap")
+        with pytest.raises(events.NothingHappens, match="pods would lose"):
+            events.toggle_applier(world)
 
 
 def test_expiry_before_a_scheduled_version_is_refused_with_the_way_out():
@@ -739,11 +732,11 @@ def test_pods_follow_the_store_once_it_is_restored_and_the_applier_is_removed(is
         assert login_of(world.pods[WEB].files) == (login_of(events.newest(world)) if is_restored else lost)
 
 
-def test_declared_schedule_without_overlap_gets_a_warning():
+def test_declared_schedule_without_overlap_is_refused():
     declared = {"fields": {"password": {"generate": "[a-z]{20}"}}, "applier": "shop/applier", "rotate-every": "30d"}
     with new_worlds() as loop:
         text = World(loop).safe("apply -f -", json.dumps({"secrets": {NAME: declared}}).encode()).text
-    assert "without overlap" in text
+    assert "without an overlap" in text
 
 
 def test_reveal_says_that_applications_do_not_have_the_value():

@@ -132,7 +132,7 @@ def test_every_write_with_a_canary_warns(safe, kubernetes):
         (("put", NAME, "--canary", "--json"), b"two"),
         (("patch", NAME, "--canary"), b"2"),
         (("apply", "-f", "-"), FILE),
-        (("put", NAME, "--canary", "--generate", "key=bytes:32", "--rotate-every", "30d"), b""),
+        (("put", NAME, "--canary", "--generate", "value=bytes:32", "--rotate-every", "30d"), b""),
     ]
     for words, stdin in writes:
         done = safe(*words, stdin=stdin)

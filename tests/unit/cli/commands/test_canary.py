@@ -159,7 +159,7 @@ def test_rollback_does_not_deliver_a_canary_only_version(safe, tried):
     assert (
         safe("put", "payments/db", "--canary", stdin=b"five").code == safe("rollout", "undo", "payments/db").code == 0
     )
-    assert safe("rollback", "payments/db").code == 0 and tried.node.value("payments/db") == {"value": b"one"}
+    assert safe("rollback", "payments/db").code == 1 and tried.node.value("payments/db") == {"value": b"one"}
     assert safe("rollback", "payments/db", "--to", "6").code == 0
     assert tried.node.value("payments/db") == {"value": b"five"}
 
@@ -169,7 +169,7 @@ def test_put_reports_a_skipped_canary_without_an_earlier_value(safe, tried):
     assert safe("put", "payments/db", stdin=b"for all").code == 0
     for name in ("payments/db", "payments/new"):
         safe("delete", name)
-        result = safe("put", name, "--canary", stdin=b"x")
+        result = safe("put", name, "--canary", "--for", "payments/*", stdin=b"x")
         assert f"no earlier value of {name} to return to," in result.error and "one pod" not in result.error
         assert tried.node.store.get(name).trying is None
 
@@ -185,7 +185,7 @@ def test_apply_names_the_secrets_whose_canary_was_skipped(safe, tried):
 
 def test_put_reports_a_canary_after_a_deleted_canary(safe, tried):
     assert safe("delete", "payments/db").code == 0
-    assert PLAN in safe("put", "payments/db", "--canary", stdin=b"two").error
+    assert PLAN in safe("put", "payments/db", "--canary", "--for", "payments/*", stdin=b"two").error
     assert tried.node.store.get("payments/db").trying.before == 1
 
 
@@ -193,7 +193,7 @@ def test_expired_secret_gets_a_canary_like_any_other(safe, tried):
     """The status said that no pod gets it any more, and --wait ended."""
     safe("patch", "payments/db", "--expires", "2001-01-01T00:00:00Z")
     safe("rollout", "undo", "payments/db")
-    result = safe("put", "payments/db", "--canary", stdin=b"three")
+    result = safe("put", "payments/db", "--canary", "--expires", "never", stdin=b"three")
     assert PLAN in result.error
     result = safe("rollout", "status", "payments/db")
     assert result.code == 3 and "in a canary" in result.text and "no pod gets it" not in result.error
@@ -234,11 +234,11 @@ def test_status_does_not_blame_the_grants_while_the_only_pod_is_recreated(safe, 
     assert "restarting Deployment payments/api" in status.error
 
 
-@pytest.mark.parametrize("wait", [(), ("--canary",), ("--applier", "payments/api")])
-@pytest.mark.parametrize("removal", [("put", "--field", "password"), ("patch", "--remove", "token")])
+@pytest.mark.parametrize("wait", [(), ("--canary",), ("--applier", "payments/api", "--allow-suspicious")])
+@pytest.mark.parametrize("removal", [("put", "--from-env-file", "-"), ("patch", "--remove", "token")])
 def test_removal_that_waits_is_not_reported_as_done(safe, leader, removal, wait):
     safe("put", "payments/db", "--for", "payments/api", "--from-json", "-", stdin=b'{"token": "a", "password": "b"}')
-    result = safe(*removal, "payments/db", *wait, stdin=b"new")
+    result = safe(*removal, "payments/db", *wait, stdin=b"password=new")
     assert result.code == 0
     assert ("pods keep token until" in result.error and "safe delete payments/db" in result.error) == bool(wait)
     assert not wait or "was removed" not in result.error

@@ -22,7 +22,7 @@ def test_secret_can_be_put_read_listed_deleted_and_undeleted(safe, server):
     assert server.node.value("payments/db") == {"value": b"s3cret"}
 
 
-@pytest.mark.parametrize("value", [b"\n", b"no newline", b"newline\n", b"\r\n\0\xff\xfe", os.urandom(1 << 20)])
+@pytest.mark.parametrize("value", [b"no newline", b"newline\n", b"\r\n\0\xff\xfe", os.urandom(1 << 20)])
 def test_standard_input_arrives_byte_for_byte(safe, server, value):
     result = safe("put", "a/b", stdin=value)
     assert result.code == 0, result.error
@@ -36,10 +36,10 @@ def test_files_arrive_byte_for_byte(safe, server, tmp_path):
     assert safe("put", "a/b", "--file", str(tmp_path / "one"), stdin=b"unread").code == 0
     assert server.node.value("a/b") == {"value": one}
     files = ("--from-file", f"tls.crt={tmp_path / 'one'}", "--from-file", f"tls.key={tmp_path / 'two'}")
-    assert safe("put", "a/b", *files, stdin=b"unread").code == 0
-    assert server.node.value("a/b") == {"tls.crt": one, "tls.key": two}
-    assert safe("put", "a/b", "--field", "user", *files, stdin=b"me").code == 0
-    assert server.node.value("a/b") == {"user": b"me", "tls.crt": one, "tls.key": two}
+    assert safe("put", "a/c", *files, stdin=b"unread").code == 0
+    assert server.node.value("a/c") == {"tls.crt": one, "tls.key": two}
+    assert safe("put", "a/c", "--field", "user", *files, stdin=b"me").code == 0
+    assert server.node.value("a/c") == {"user": b"me", "tls.crt": one, "tls.key": two}
 
 
 def test_oversized_value_is_refused(safe, server):
@@ -87,7 +87,7 @@ def test_expiry_in_the_past_is_reported(safe, server):
     assert "_ms" not in result.error and "with `safe`" not in result.error
     assert server.node.store.get("a/b").version == 1
     result = safe("patch", "a/b", *past)
-    assert result.code == 0 and "warning: a/b is now expired" in result.error
+    assert result.code == 0 and "warning: a/b: it is now expired" in result.error
     assert "warning" not in safe("patch", "a/b", "--expires", "1d").error
 
 
@@ -103,10 +103,10 @@ def test_empty_value_is_refused_without_allow_empty(safe, server, tmp_path):
             result = safe(verb, "a/b", *args, stdin=b"")
             assert (result.code, result.text) == (2, ""), (verb, args)
             assert "safe: the value is empty (usage)" in result.error and "--allow-empty" in result.error
-    assert "the field user is empty" in safe("put", "a/b", "--field", "user").error
+    assert "the field user is empty" in safe("put", "a/c", "--field", "user").error
     assert server.node.value("a/b") == {"value": b"good"} and server.node.store.get("a/b").version == 1
     result = safe("put", "a/b", "--for", "a/x", "--allow-empty", stdin=b"")
-    assert result.code == 0 and "(0 bytes)" in result.text and "the value is empty (0 bytes)" in result.error
+    assert result.code == 0 and "(0 bytes)" in result.text
     assert "(3 bytes)" in safe("put", "a/b", stdin=b"abc").text
 
 
@@ -114,18 +114,6 @@ def test_explicit_empty_string_is_accepted(safe, server):
     assert safe("put", "a/b", "--from-env-file", "-", stdin=b"USER=me\nNOTE=\n").code == 0
     assert safe("put", "a/c", "--from-json", "-", stdin=b'{"note": ""}').code == 0
     assert server.node.value("a/b")["NOTE"] == server.node.value("a/c")["note"] == b""
-
-
-def test_put_reports_that_it_removed_a_validity_window(safe, server):
-    assert safe("put", "a/b", "--expires", "30d", stdin=b"1").error.count("note: ") == 0
-    kept = safe("put", "a/b", "--keep-window", stdin=b"2")
-    assert (
-        kept.code == 0 and "valid" not in kept.error and server.node.store.get("a/b").attributes.expires_ms is not None
-    )
-    cleared = safe("put", "a/b", stdin=b"3")
-    assert cleared.code == 0 and "removed the validity window" in cleared.error and "--keep-window" in cleared.error
-    assert server.node.store.get("a/b").attributes.expires_ms is None
-    assert "removed the validity window" not in safe("put", "a/b", stdin=b"4").error
 
 
 def test_refusal_names_options_instead_of_json_keys(safe, server, tmp_path):
@@ -149,8 +137,6 @@ def test_empty_fields_and_sizes_are_reported_per_field(safe, tmp_path):
     args = ("--field", "note", "--from-file", f"crt={tmp_path / 'crt'}")
     result = safe("put", "a/b", *args, "--allow-empty", stdin=b"")
     assert result.text == "a/b is at version 1 (note: 0 bytes, crt: 3 bytes)\n"
-    assert "note: the field note is empty (0 bytes)" in result.error
-    assert "is empty (0 bytes)" in safe("put", "a/b", "--json", "--allow-empty", stdin=b"").error
 
 
 def test_every_named_file_is_read(safe, server, tmp_path):
@@ -189,39 +175,18 @@ def test_later_file_wins_for_a_repeated_field(safe, server, tmp_path):
     assert "replaces 1 of the fields" in result.error and server.node.value("a/b") == {"A": b"1", "B": b"2"}
 
 
-def test_patch_reports_a_new_field(safe, server):
+def test_patch_reports_that_a_file_becomes_a_directory(safe, server):
     safe("put", "a/b", stdin=b"old")
     result = safe("patch", "a/b", "--field", "vlaue", stdin=b"new")
-    assert result.code == 0 and "note: vlaue is a new field" in result.error and "a directory" in result.error
-    command = result.error.partition("mistyped: safe ")[2].splitlines()[0]
-    assert safe(*command.split()).code == 0
+    assert result.code == 0 and "now have a directory" in result.error
+    assert "now have one file" in safe("patch", "a/b", "--remove", "vlaue").error
     assert server.node.value("a/b") == {"value": b"old"}
     assert "a new field" not in safe("patch", "a/b", "--field", "value", stdin=b"new").error
 
 
-def test_put_reports_the_fields_that_it_removes(safe, server):
-    safe("put", "a/b", "--from-json", "-", stdin=b'{"user": "me", "password": "old"}')
-    result = safe("put", "a/b", "--field", "pasword", stdin=b"new")
-    assert result.code == 0 and "password, user were removed" in result.error
-    command = result.error.partition("to go back: safe ")[2]
-    assert safe(*command.split()).code == 0
-    assert server.node.value("a/b") == {"user": b"me", "password": b"old"}
-    assert "gone" not in safe("put", "a/b", "--from-json", "-", stdin=b'{"user": "a", "password": "b"}').error
-
-
-def test_unfilled_placeholder_gets_a_note(safe):
-    assert "the value is a placeholder that was not filled in" in safe("put", "a/b", stdin=b"${DB_PASSWORD}").error
-
-
-def test_trailing_newline_gets_a_note(safe, server):
-    for args in (["put", "a/b"], ["seal", "a/b"]):
-        assert "the value ends in a newline" in safe(*args, stdin=b"pass word\n").error
-    for value in (b"x", b"\n", b"-----BEGIN-----\nx\n", b"\xff\n"):
-        assert "newline" not in safe("put", "a/b", stdin=value).error
-    assert server.node.value("a/b") == {"value": b"\xff\n"}
-
-
-def test_byte_order_mark_is_kept_with_a_note(safe, server):
-    for value in (b"\xef\xbb\xbfx", "\ufeffx".encode("utf-16-le")):
-        assert "starts with a byte-order mark" in safe("put", "a/b", stdin=value).error
+def test_value_is_stored_byte_for_byte_with_one_line_of_output(safe, server):
+    assert safe("put", "a/b", stdin=b"first").code == 0
+    for value, options in ((b"pass word\n", ()), (b"\xff\n", ()), (b"\xef\xbb\xbfx", ("--allow-suspicious",))):
+        result = safe("put", "a/b", *options, stdin=value)
+        assert (result.text.count("\n"), result.error) == (1, "")
         assert server.node.value("a/b") == {"value": value}

@@ -26,7 +26,7 @@ def typed(safe, server, tmp_path):
     "lines",
     [
         ("put a/db --canary < tried", "put a/db < plain"),
-        ("put a/db --canary < tried", "rollback a/db"),
+        ("put a/db --canary < tried",),
         ("put a/db --canary < tried", "put a/db --canary < again", "put a/db < plain"),
     ],
 )
@@ -36,7 +36,7 @@ def test_rollback_skips_a_canary_only_version(typed, server, lines):
 
 
 def test_deleted_value_is_restored_only_with_its_version_number(typed, server):
-    refused = typed("delete a/db", "put a/db < new", "rollback a/db")
+    refused = typed("delete a/db", "put a/db --for a/web < new", "rollback a/db")
     assert refused.code == 1 and "safe rollback a/db --to 1" in refused.error
     assert typed("rollback a/db --to 1").code == 0 and server.node.value("a/db") == {"value": b"good"}
 

@@ -1,6 +1,5 @@
 """The options for generated fields against a real admin API, and what doctor and the controller report."""
 
-import shlex
 from types import SimpleNamespace
 
 import pytest
@@ -38,12 +37,6 @@ def test_generate_alone_leaves_no_pattern_in_the_store(do, server):
     assert f"hint: `safe put {NAME}`" in do(f"rotate {NAME}", 1)
 
 
-def test_an_apply_without_generate_says_that_it_ends_the_rotation(do, tmp_path):
-    do(f"put {NAME} --generate key=bytes:32 --rotate-every 7d")
-    (tmp_path / "f.yaml").write_text(yaml.safe_dump({"secrets": {NAME: {"value": "x"}}}))
-    assert f"no longer generates or rotates {NAME}" in do(f"apply -f {tmp_path}/f.yaml")
-
-
 def test_get_shows_a_rotation_that_is_in_its_canary(do, server):
     do(f"put {NAME} --generate key=bytes:32 --rotate-every 7d --canary")
     Leader(server.node, NAME).will_plan(is_blocked=True)
@@ -52,30 +45,17 @@ def test_get_shows_a_rotation_that_is_in_its_canary(do, server):
 
 
 @pytest.mark.parametrize("settings", ["--rotate-every 30d", "--overlap 1h", "--rotate-every 7d --overlap 1h"])
-def test_a_field_that_does_not_rotate_is_named_and_the_advice_makes_it_rotate(do, server, settings):
+def test_a_field_that_does_not_rotate_is_named_by_rotate_now(do, server, settings):
     do(f"put {NAME} --generate key=bytes:32 {settings}")
-    said = do(f"patch {NAME} --generate csrf=[0-9a-f]{{64}}")
-    [note] = [line for line in said.splitlines() if "csrf will not rotate" in line]
-    value, before = server.node.value(NAME)["csrf"], server.node.store.get(NAME).attributes
+    do(f"patch {NAME} --generate csrf=[0-9a-f]{{64}}")
+    value = server.node.value(NAME)["csrf"]
     assert "were kept: csrf;" in do(f"rotate {NAME} --now") and server.node.value(NAME)["csrf"] == value
-    assert run(shlex.split(note.partition(": safe ")[2])) == 0
-    after = server.node.store.get(NAME).attributes
-    assert (after.rotate_every, after.overlap) == (before.rotate_every, before.overlap)
-    assert "kept" not in do(f"rotate {NAME} --now") and server.node.value(NAME)["csrf"] != value
-
-
-def test_patch_does_not_mention_rotation_for_a_plain_secret_or_deny_it_for_a_rotating_field(do):
-    do(f"put {NAME} --generate key=bytes:32")
-    assert "rotate" not in do(f"patch {NAME} --generate csrf=bytes:32")
-    do(f"put {NAME} --generate key=bytes:32 --rotate-every 7d")
-    assert "will not rotate" not in do(f"patch {NAME} --generate key=bytes:32")
 
 
 def test_a_user_who_cannot_read_also_learns_that_fields_may_not_rotate(do, server, make_safe):
     do(f"put {NAME} --generate key=bytes:32 --rotate-every 7d")
     server.node.authorizer.rights["system:serviceaccount:payments:api"] = {("update", "safesecrets", "*", "*")}
     writer = make_safe(server.url, token="workload-token")
-    assert "csrf will not rotate, unless" in writer("patch", NAME, "--generate", "csrf=bytes:32").error
     assert "any fields that the store does not generate were kept" in writer("rotate", NAME, "--now").error
 
 
@@ -84,7 +64,8 @@ def test_patch_adds_a_pattern_to_those_that_are_there(do, server):
     do(f"patch {NAME} --field key --generate --rotate-every 7d")
     assert list(server.node.store.get(NAME).attributes.generate) == ["pin", "key"]
     assert "every 7d, through a canary" in do(f"get {NAME}")
-    assert "no longer generates" in do(f"put {NAME} --generate")
+    do(f"put {NAME} --field pin --field key --generate")
+    assert "every 7d, through a canary" in do(f"get {NAME}")
 
 
 @pytest.mark.parametrize(
@@ -116,20 +97,6 @@ def test_overlap_for_a_plain_secret_warns_that_its_file_becomes_a_folder(do):
     assert "one file" in do(f"patch {NAME} --overlap 1h")
     assert "one file" not in do(f"patch {NAME} --overlap 2h")
     assert "one file" in do(f"patch {NAME} --overlap never")
-
-
-def test_a_write_that_bypasses_the_overlap_says_so(do):
-    put = f"put {NAME} --generate key=bytes:32 --overlap 1h"
-    assert "without overlap" not in do(put) + do(f"patch {NAME} --generate user=[a-z]{{20}}")
-    assert "without overlap" in do(put)
-    said = do(f"patch {NAME} --generate key=[a-z]{{40}}")
-    assert "without overlap" in said and "still generates it as bytes:32" in said
-
-
-def test_rollback_says_that_it_undoes_one_step_of_a_rotation(do):
-    do(f"put {NAME} --generate key=bytes:32 --overlap 1h")
-    do(f"rotate {NAME}")
-    assert "three versions" in do(f"rollback {NAME}") and "three versions" not in do(f"rollback {NAME} --to 1")
 
 
 def test_dry_run_distinguishes_rotation_changes_from_window_changes(do, tmp_path):
@@ -199,11 +166,3 @@ def test_pods_that_cannot_follow_get_a_warning():
     assert [each.pod for each in trouble.cannot_follow(pods, sidecars, [stuck()])] == ["env", "once"]
     late, unable = rotations(SimpleNamespace(generated=[stuck()], sidecars=sidecars, now_ms=2))
     assert "--force" in late.remedy and "each of payments/env, payments/once reads" in unable.what
-
-
-@pytest.mark.parametrize("command", [f"put {NAME} --generate --canary", "apply -f {file}"])
-def test_write_with_a_canary_says_that_rotation_ends_only_if_it_passes(do, tmp_path, command):
-    do(f"put {NAME} --generate key=bytes:32 --rotate-every 7d")
-    (tmp_path / "f.yaml").write_text(yaml.safe_dump({"secrets": {NAME: {"value": "x", "canary": True}}}))
-    said = do(command.format(file=tmp_path / "f.yaml"))
-    assert f"if the canary passes, the store no longer generates or rotates {NAME}" in said

@@ -60,25 +60,17 @@ def test_apply_of_an_equal_duration_is_unchanged(apply, period, options):
 
 
 @pytest.mark.parametrize("verb", ["put", "patch", "seal"])
-def test_command_warns_about_literal_syntax_and_conflicting_settings(command, verb):
-    command(f"put {NAME} --generate")
-    output = command(f"{verb} {NAME} --generate key=^[a-z]{{32}} --rotate-every 1h --overlap 60m --expires 90d")
-    assert "uses ^ literally" in output and "not shorter" in output and "does not extend the expiry" in output
+def test_command_warns_about_literal_syntax(command, verb):
+    command(f"put {NAME} --field key --generate")
+    output = command(f"{verb} {NAME} --generate key=^[a-z]{{32}} --rotate-every 1h")
+    assert "uses ^ literally" in output
     assert "warning" not in command(f"{verb} {NAME} --generate key=base64:32 --rotate-every 2h --expires never")
 
 
 @pytest.mark.parametrize("options", ["", "--dry-run"])
-def test_apply_warns_about_literal_syntax_and_an_expiry_that_it_keeps(command, apply, options):
-    command(f"put {NAME} --generate --expires 90d")
+def test_apply_warns_about_literal_syntax(apply, options):
     output = apply({"rotate-every": "30d"}, "([a-z]{32})", options)
-    assert "uses ( ) literally" in output and "does not extend the expiry" in output
-
-
-def test_warning_includes_the_settings_that_a_command_keeps(command):
-    command(f"put {NAME} --generate --rotate-every 30d")
-    assert "does not extend the expiry" in command(f"patch {NAME} --expires 90d")
-    assert "does not extend the expiry" in command(f"put {NAME} --generate --rotate-every 30d --keep-window")
-    assert "warning" not in command(f"put {NAME} --generate --rotate-every 30d")
+    assert "uses ( ) literally" in output
 
 
 def findings(**settings):
@@ -114,7 +106,7 @@ def test_a_pattern_that_an_old_store_misreads_is_not_sent(safe, server, monkeypa
 
 @pytest.mark.parametrize("options", ["--dry-run", "--dry-run=client"])
 def test_preview_names_a_new_applier_and_not_the_validity_window(apply, options):
-    apply({})
-    output = apply({"applier": "payments/db-applier"}, options=options)
+    apply({"overlap": "1h"})
+    output = apply({"overlap": "1h", "applier": "payments/db-applier"}, options=options)
     assert "applier set" in output and "validity window" not in output
     assert "validity window changed" in apply({"expires": "2100-01-01T00:00:00Z"}, options=options)

@@ -109,8 +109,8 @@ def test_a_script_without_a_first_line_runs_in_the_shell_but_a_foreign_binary_do
     ("options", "note"), [(["--canary"], "is on trial"), (["--not-before", "2d"], "is not valid before")]
 )
 def test_a_value_that_pods_do_not_have_gets_a_note(safe, options, note):
-    assert safe("put", "shop/key", "--for", "shop/web", stdin=b"old").code == 0
-    assert safe("put", "shop/key", *options, stdin=b"new").code == 0
+    assert safe("put", "shop/key", stdin=b"old").code == 0
+    assert safe("put", "shop/key", "--for", "shop/web", *options, stdin=b"new").code == 0
     done = safe("run", "shop/key", "--", "printenv", "KEY")
     assert done.text == "new\n"
     assert done.error.startswith(f"note: version 2 of shop/key {note}")

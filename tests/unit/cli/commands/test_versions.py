@@ -105,8 +105,7 @@ def test_validity_window_can_be_set_and_changed(safe, server):
     record = server.node.store.get("a/b")
     assert record.version == 2 and record.attributes.not_before_ms is None
     assert 0 <= record.attributes.expires_ms / 1000 - before - 90 * 86_400 < 120
-    result = safe("put", "a/b", stdin=b"3")
-    assert result.code == 0 and "--keep-window" in result.error
+    assert safe("put", "a/b", "--expires", "never", stdin=b"3").code == 0
     assert server.node.store.get("a/b").attributes.expires_ms is None
     for wrong in ("tomorrow", "2027-02-30", "hunter2"):
         result = safe("put", "a/b", "--expires", wrong, stdin=b"3")

@@ -83,7 +83,7 @@ def test_a_move_stops_before_the_import_if_the_pods_would_not_be_injected(move, 
         ("--field password --canary", "not all pods get the newest version"),
         ("--field password --not-before 2100-01-01", "not all pods get the newest version"),
         ("--generate key=[a-z]{32} --rotate-every 30d", "--rotate-every never"),
-        ("--applier shop/default", "has an applier"),
+        ("--applier shop/default --allow-suspicious", "has an applier"),
     ],
 )
 def test_moving_back_stops_while_pods_may_have_another_value(move, api, safe, tmp_path, options, error):
@@ -92,8 +92,9 @@ def test_moving_back_stops_while_pods_may_have_another_value(move, api, safe, tm
         'podAnnotations: {raftsafe.io/inject: "true", raftsafe.io/replace-secrets: db}',
     )
     file.write_text(text)
-    assert safe("put", "shop/db", "--field", "password", "--for", "shop/default", stdin=b"first").code == 0
-    assert safe("patch", "shop/db", *options.split(), stdin=b"second").code == 0
+    assert safe("put", "shop/db", "--field", "password", stdin=b"first").code == 0
+    assert safe("patch", "shop/db", *options.split(), stdin=b"" if "--generate" in options else b"second").code == 0
+    assert safe("grant", "shop/db", "shop/default").code == 0
     before, result = api.cluster.read("", "secrets", "shop", "db"), move("--back")
     assert result.code == 1 and error in result.error
     assert (api.cluster.read("", "secrets", "shop", "db"), file.read_text()) == (before, text)

@@ -137,7 +137,7 @@ async def test_resume_needs_a_paused_canary(api):
 @pytest.mark.parametrize(("method", "path", "body"), [("PATCH", PATH, {"resume": True}), ("POST", f"{PATH}/undo", {})])
 async def test_verdict_applies_only_to_the_version_that_was_checked(api, has_applier, method, path, body):
     if has_applier:
-        await api.call("PATCH", PATH, {"applier": "payments/applier"})
+        await api.call("PATCH", PATH, {"applier": "payments/applier", "allow_suspicious": True})
     for value in (b"checked", b"unchecked"):
         await write(api, "put", value, **PAUSE)
     before = api.node.store.get(NAME)
@@ -314,7 +314,7 @@ async def test_restore_gives_a_paused_value_to_no_pod(api, other, paused, target
 
 async def test_restore_of_a_paused_value_without_a_settled_one_delivers_nothing(api, other, paused):
     await api.call("DELETE", PATH)
-    await write(api, "put", b"newer", **PAUSE)
+    await write(api, "put", b"newer", grants=["payments/*"], **PAUSE)
     await restored(other, await filled(api))
     assert (await other.call("POST", f"{PATH}/undelete")).code == "conflict"
     assert holders(other, b"newer") == holders(other, b"new") == []
@@ -373,7 +373,7 @@ async def test_revert_to_a_file_without_a_pause_ends_the_canary(api, paused, is_
 
 @pytest.mark.parametrize("undoes_first", [False, True])
 async def test_revert_with_an_applier_has_a_canary_unless_an_undo_comes_first(api, undoes_first):
-    await api.call("PATCH", PATH, {"applier": "payments/applier"})
+    await api.call("PATCH", PATH, {"applier": "payments/applier", "allow_suspicious": True})
     await write(api, "apply", b"new", **PAUSE)
     if undoes_first:
         await api.call("POST", f"{PATH}/undo")

@@ -30,13 +30,21 @@ async def roll_back(api, **body):
     return api.node.value(NAME)["value"]
 
 
+async def refuse_rollback(api):
+    """Return the hint of a rollback that would change no value."""
+    before = api.node.store.get(NAME)
+    answer = await api.call("POST", f"{PATH}/rollback", {})
+    assert answer.code == "conflict" and api.node.store.get(NAME) is before
+    return answer.json["hint"]
+
+
 @pytest.mark.parametrize(
     ("how", "more"),
     [
         *((how, {"canary": canary}) for how in ("PUT", "PATCH", "apply") for canary in (False, True)),
         ("PUT", {"grants": ["payments/api"], "canary": True}),
         ("PUT", {"expires_ms": FAR_MS}),
-        ("PUT", {"applier": "payments/applier"}),
+        ("PUT", {"applier": "payments/applier", "allow_suspicious": True}),
     ],
 )
 async def test_last_different_value_outlasts_any_number_of_runs(api, how, more):
@@ -47,7 +55,7 @@ async def test_last_different_value_outlasts_any_number_of_runs(api, how, more):
         record = api.node.store.get(NAME)
         assert record.canary is None and len(record.history) <= 10 + len(record.needed_versions)
     if how != "apply" and "applier" not in more:  # otherwise no later version has reached the pods
-        assert await roll_back(api) == b"wrong"
+        assert (await refuse_rollback(api)).endswith("--to 1")
     assert await roll_back(api, to=1) == b"right"
 
 
@@ -67,7 +75,7 @@ async def test_undone_value_is_tried_at_every_run_and_costs_no_earlier_one(api, 
         await write(api, b"wrong", how, canary=True)
         assert api.node.store.get(NAME).trying is not None
         await ok(api, "POST", f"{PATH}/undo", {})
-    assert await roll_back(api) == b"right", "a script's rollback after a failed canary must not go further back"
+    await refuse_rollback(api)  # a script's rollback after a failed canary must not go further back
     assert await roll_back(api, to=1) == b"first"
 
 
@@ -119,13 +127,13 @@ async def repeat_at_quota(api, quota_bytes):
 
 async def test_quota_drops_the_repeats_first_and_a_rollback_to_one_costs_no_other_value(api):
     await repeat_at_quota(api, 4000)
-    assert await roll_back(api) == b"w" * 1000
+    assert await roll_back(api, to=api.node.store.get(NAME).version - 1) == b"w" * 1000
     assert await roll_back(api, to=1) == b"r" * 1000
 
 
 async def test_quota_with_room_for_one_older_version_keeps_the_previous_one(api):
     await repeat_at_quota(api, 3000)
-    assert await roll_back(api) == b"w" * 1000
+    await refuse_rollback(api)
 
 
 async def test_rollback_does_not_pass_over_a_repeat_that_an_older_node_had_removed(api, monkeypatch):
@@ -142,7 +150,7 @@ async def test_rollback_at_a_quota_keeps_the_value_that_has_cancelled_a_canary(a
     await repeat_at_quota(api, 4000)
     await write(api, b"n" * 1000, canary=True)
     await write(api, b"w" * 1000, canary=canary)
-    assert await roll_back(api) == b"w" * 1000
+    await refuse_rollback(api)
 
 
 async def test_last_different_value_outlasts_cancelled_canaries(api):
@@ -151,7 +159,7 @@ async def test_last_different_value_outlasts_cancelled_canaries(api):
         await write(api, b"wrong")
         await write(api, b"other", canary=True)
     await write(api, b"wrong")
-    assert await roll_back(api) == b"wrong"
+    assert (await refuse_rollback(api)).endswith("--to 1")
     assert await roll_back(api, to=1) == b"right"
 
 
@@ -163,7 +171,7 @@ async def test_rollback_can_be_repeated_after_canaries_have_filled_the_history(a
     assert await roll_back(api, **body) == b"right"
     newest = (await ok(api, "GET", f"{PATH}/history"))["versions"][0]
     assert newest.get("restores") == 1
-    assert await roll_back(api, **body) == b"right"
+    assert await roll_back(api, to=1) == b"right"
 
 
 @pytest.mark.parametrize("body", [{}, {"to": 2}])
@@ -173,7 +181,7 @@ async def test_repeated_rollback_after_many_canaries_does_not_deliver_a_retired_
     for number in range(12):
         await write(api, b"wrong %d" % number, canary=True)
     assert await roll_back(api, **body) == b"right"
-    assert await roll_back(api, **body) == b"right"
+    await refuse_rollback(api)
     assert await roll_back(api, to=1) == b"retired"
 
 

@@ -108,7 +108,7 @@ async def test_a_deleted_value_comes_back_only_by_undelete(made):
     await made.call("POST", f"{PATH}/undelete")
     assert row(made) == before and (await shown(made))["step"] == "next"
     await made.call("DELETE", PATH)
-    assert await apply(made, **RECIPE) == "created" and not set(row(made)) & set(before)
+    assert await apply(made, grants=[], **RECIPE) == "created" and not set(row(made)) & set(before)
 
 
 async def test_after_a_rollback_the_next_rotation_still_accepts_what_a_late_pod_signs(made):
@@ -223,7 +223,7 @@ async def test_patch_with_if_version_is_retried_when_only_the_plan_has_changed(m
 
 async def test_next_suffix_is_reserved_only_for_generated_fields(made):
     fields = {"key": "AA==", "key.next": "AQ=="}
-    await made.call("PUT", PATH, {"fields": fields})
+    await made.call("PUT", PATH, {"fields": fields, "generate": None})
     assert (await made.call("PATCH", PATH, {"generate": {"key": "bytes:8"}})).code == "invalid"
     await made.call("PATCH", PATH, {"generate": {"other": "bytes:8"}, "overlap": "1h"})
     await rotate(made, now=True)

@@ -140,13 +140,13 @@ async def test_invalid_patch_is_rejected(api):
     assert api.node.value("a/b") == {"one": b"1"}
 
 
-async def test_a_put_can_keep_the_window_and_says_when_it_ended_one(api):
+async def test_a_put_keeps_the_window_unless_it_clears_it(api):
     await put(api, {"value": b"1"}, not_before_ms=5, expires_ms=LATER)
     assert "window_cleared" not in await put(api, {"value": b"2"}, keep_window=True)
-    await put(api, {"value": b"2"}, keep_window=True, expires_ms=LATER + 2)
+    await put(api, {"value": b"2"}, expires_ms=LATER + 2)
     record = api.node.store.get("a/b")
     assert (record.attributes.not_before_ms, record.attributes.expires_ms) == (5, LATER + 2)
-    assert (await put(api, {"value": b"3"}))["window_cleared"] is True
+    assert (await put(api, {"value": b"3"}, not_before_ms=None, expires_ms=None))["window_cleared"] is True
     assert api.node.store.get("a/b").attributes.expires_ms is None
     answer = await api.call("PUT", PATH, {"fields": {"value": ""}, "keep_window": 1})
     assert answer.code == "invalid"

@@ -303,7 +303,7 @@ def test_status_does_not_name_the_workload_of_another_namespace(look: Any, leade
 
 def test_only_a_password_that_comes_back_gets_the_event_old_password(look: Any, api: Any) -> None:
     def events_after(password: bytes) -> list[Any]:
-        look(password, canary=False, applier="shop/applier")
+        look(password, canary=False, applier="shop/applier", allowSuspicious=True)
         return [each for each in api.cluster.list("", "events", "shop") if each["reason"] == "OldPassword"]
 
     assert not events_after(b"hunter2") and not events_after(b"hunter3")
@@ -313,7 +313,7 @@ def test_only_a_password_that_comes_back_gets_the_event_old_password(look: Any, 
 
 
 def test_change_that_can_end_a_login_gets_an_event(look: Any, api: Any) -> None:
-    look(b"three", canary=False, applier="shop/applier")
+    look(b"three", canary=False, applier="shop/applier", allowSuspicious=True)
     (message,) = [each["message"] for each in api.cluster.list("", "events", "") if each["reason"] == "LoginsAtRisk"]
     assert "changes without overlap" in message and "ends all logins that its version lacks" in message
 
@@ -322,7 +322,7 @@ def test_change_that_can_end_a_login_gets_an_event(look: Any, api: Any) -> None:
     ("command", "reverted"),
     [
         ("revoke shop/db shop/web", "revocation from shop/web"),
-        ("put shop/db", "fields"),
+        ("put shop/db --field pw", "fields"),
         ("delete shop/db", "deletion"),
     ],
 )

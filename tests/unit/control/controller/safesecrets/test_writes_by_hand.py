@@ -82,7 +82,7 @@ def test_write_that_would_be_reverted_is_refused_and_changes_nothing(git, safe):
     before = git.node.store.get(NAME)
     file = b"secrets: {shop/db: {fields: {pw: two}}}"
     for command, stdin in (
-        ("put shop/db --field pw", b"two"),
+        ("put shop/db --from-env-file -", b"pw=two"),
         ("patch shop/db --field pw", b"two"),
         ("patch shop/db --field extra --no-canary", b"two"),
         ("patch shop/db --remove key", b""),
