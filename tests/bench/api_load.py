@@ -67,7 +67,7 @@ def _scenarios() -> dict[str, dict[str, dict[str, Any]]]:
         "32 canaries, a namespace each": {f"{ns}/wide": {"grants": [f"{ns}/*"], "canary": True} for ns in NAMESPACES},
         "32 canaries, a workload each": {f"{ns}/own": {"grants": [f"{ns}/app-0"], "canary": True} for ns in NAMESPACES},
         "waiting for an applier and a date": {
-            "team-0/applied": {**everybody, "applier": "team-0/absent"},
+            "team-0/applied": {**everybody, "applier": "team-0/absent", "allow_suspicious": True},
             "team-0/later": {**everybody, "canary": True, "not_before_ms": round(time.time() * 1000) + DAY_MS},
         },
     }

@@ -25,6 +25,7 @@ spec:
           image: localhost/raftsafe/applier:0.11.0
           env:
             - {name: MYSQL_HOST, value: database}
+            - {name: TLS_MODE, value: verify-full}
           resources:
             requests: {cpu: 100m, memory: 64Mi}
             limits: {memory: 128Mi}

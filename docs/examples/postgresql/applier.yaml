@@ -26,6 +26,7 @@ spec:
           env:
             - {name: PGHOST, value: database}
             - {name: PGDATABASE, value: shop}
+            - {name: TLS_MODE, value: insecure}  # the sample database has no TLS
             - {name: OWNER, value: shop}
           resources:
             requests: {cpu: 100m, memory: 64Mi}

@@ -25,6 +25,7 @@ spec:
           image: localhost/raftsafe/applier:0.11.0
           env:
             - {name: REDIS_HOSTS, value: database}
+            - {name: TLS_MODE, value: insecure}  # the sample database has no TLS
             - {name: REDIS_USER, value: shop}
           resources:
             requests: {cpu: 100m, memory: 64Mi}

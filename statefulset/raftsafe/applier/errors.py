@@ -75,7 +75,8 @@ def tls_required() -> NotAppliedError:
 
 
 def tls_missing() -> NotAppliedError:
-    return NotAppliedError(Code.TLS, "TLS is demanded, and the server offers none", "turn it on, or do not demand it")
+    hint = "turn it on; if you trust the network instead, set TLS_MODE=insecure"
+    return NotAppliedError(Code.TLS, "TLS is demanded, and the server offers none", hint)
 
 
 def untrusted_certificate() -> NotAppliedError:

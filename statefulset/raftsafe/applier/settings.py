@@ -2,11 +2,13 @@
 
 ORIGINAL_USER defaults to the part of the secret's user name before `_login_`. USER_PREFIX defaults to OWNER or the
 original user, followed by `_login_`. With OWNER but no ORIGINAL_USER, no existing login is taken over. PGUSER,
-PGSSLMODE and PGSSLROOTCERT work too. Without TLS settings, PostgreSQL and MySQL connections use TLS if the server
-offers it, and verify nothing.
+PGSSLMODE and PGSSLROOTCERT work too. With TLS_MODE=insecure, PostgreSQL and MySQL connections use TLS if the server
+offers it, and verify nothing. That is the default only for a server in the applier's own pod.
 """
 
+import ipaddress
 import os
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,7 +17,7 @@ from typing import Final
 from raftsafe.applier.errors import Code, NotAppliedError
 from raftsafe.applier.kinds import BY_HOST_VARIABLE, Kind, UserName
 
-_TLS_MODES: Final = ("verify-full", "verify-ca", "require")
+_TLS_MODES: Final = ("verify-full", "verify-ca", "require", "insecure")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -81,7 +83,7 @@ def from_environment(environment: Mapping[str, str]) -> Settings:
         grants=_split(env.get("GRANTS", ""), ";"),
         skip_settings=_split(env.get("SKIP_SETTINGS", "").lower(), ","),
         redis_user=env.get("REDIS_USER", ""),
-        tls_mode=_tls_mode(env),
+        tls_mode=_tls_mode(env, variable),
         tls_ca_file=env.get("TLS_CA_FILE", ""),
     )
 
@@ -110,7 +112,8 @@ def _keep_original(env: Mapping[str, str], *, user_stays: bool) -> bool:
     return text == "true"
 
 
-def _tls_mode(env: Mapping[str, str]) -> str:
+def _tls_mode(env: Mapping[str, str], host_variable: str) -> str:
+    """Return "" for the default of the driver."""
     file = env.get("TLS_CA_FILE")
     mode = env.get("TLS_MODE", "verify-full" if file else "")
     if mode and mode not in _TLS_MODES:
@@ -119,4 +122,17 @@ def _tls_mode(env: Mapping[str, str]) -> str:
         raise _invalid("TLS_CA_FILE names no readable file", "mount the server's CA certificate there")
     if mode == "verify-ca" and not file:
         raise _invalid("TLS_MODE=verify-ca would trust any public certificate", "set TLS_CA_FILE too")
-    return mode
+    libpq_decides = host_variable == "PGHOST" and ("PGSSLMODE" in env or env.get("PGSSLROOTCERT") == "system")
+    if not (mode or libpq_decides or all(map(_is_local, _split(env[host_variable], ",")))):
+        hint = "set TLS_CA_FILE to its CA certificate; if you trust the network instead, set TLS_MODE=insecure"
+        raise _invalid("the database would get passwords without proving who it is", hint)
+    return "" if mode == "insecure" else mode
+
+
+def _is_local(host: str) -> bool:
+    """Return whether a host, with or without a port, is a loopback address or the path of a socket."""
+    name = host if host == "::1" else re.sub(r":\d+$", "", host).strip("[]")
+    try:
+        return name == "localhost" or name.startswith("/") or ipaddress.ip_address(name).is_loopback
+    except ValueError:
+        return False

@@ -15,5 +15,6 @@ options.py      defines shared options, and creates the client; arguments.py has
 following.py    ends a write with the verdict of its canary
 printing.py     prints tables and errors; effects.py reports what a write did; history_columns.py words a history
 batches.py      sends the secrets of an apply, and previews.py says what would change; sealing.py encrypts for Git
+stored_secrets.py  reads the secrets that a file of an apply declares
 backup_file.py  reads and writes backups; recovery.py handles their keys
 """

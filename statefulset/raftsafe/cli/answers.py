@@ -13,7 +13,6 @@ from raftsafe.model.api.answers import Secret, Version
 from raftsafe.model.api.answers_changes import Change
 from raftsafe.terminal import output
 lazy from raftsafe.cli import effects
-lazy from raftsafe.client.advice import setting_notes
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -26,11 +25,6 @@ NO_QUORUM_HINT = "nothing was changed; this works again when a majority of nodes
 def note_canary_skipped(names: str) -> None:
     """Report that a requested canary was skipped, because these secrets had no earlier value."""
     output.note(f"note: no canary: there is no earlier value of {names} to return to, so pods get it untested")
-
-
-def note_pruned(names: str) -> None:
-    """Report that the store removed older versions of these secrets to stay within a quota."""
-    output.note(f"note: {setting_notes.describe_pruned(names)}")
 
 
 def show(answer: Struct, as_json: bool, text: str, **more: object) -> None:

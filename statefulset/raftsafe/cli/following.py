@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from raftsafe.client.advice.write import Answer, has_added_canary
+from raftsafe.client.advice.write_notes import Answer, has_added_canary
 from raftsafe.client.errors import DONE, REFUSED
 from raftsafe.terminal import output
 lazy from raftsafe.cli.rollouts import written  # slow to import

@@ -62,12 +62,6 @@ class SecretPreview:
         return (to_json(self.predicted) if self.predicted else {}) | own
 
 
-def as_answer(entry: SecretPreview) -> AppliedSecret:
-    """Stand in for the store's dry run. Version 0 is unknown."""
-    result = "unknown" if entry.result == PERHAPS_UPDATED else entry.result
-    return AppliedSecret(name=entry.name, version=0, result=result)
-
-
 def build(
     client: Client,
     declared: Sequence[Declared],

@@ -26,10 +26,6 @@ LATE_AFTER_MS: Final = 30_000
 VERIFY_CAUSES: Final = ("not_notified", "unhealthy")
 """The causes that mean that an applier's pod has the version, but its verify has not passed."""
 _ADD_OVERLAP: Final = "`safe patch NAME --generate FIELD=PATTERN --overlap DURATION` adds one, and keeps the value"
-WITHOUT_OVERLAP: Final = (
-    "without an overlap, its applier replaces a value while applications still use it, or refuses the version; "
-    + _ADD_OVERLAP
-)
 
 
 def list_secrets(client: Client, namespace: str = "") -> list[Secret]:

@@ -16,6 +16,7 @@ from raftsafe.terminal import reader
 
 DEV_CONTEXT = "safe-dev-"
 """The prefix of the contexts of a running `safe dev`, one per identity. They are not in any kubeconfig."""
+DEV_ADMIN_CONTEXT = f"{DEV_CONTEXT}admin"
 MAX_TOKEN_BYTES = 16 << 10
 """Projected tokens have 1 to 2 KiB, and the nodes reject tokens that are larger than this."""
 MAX_CA_BYTES = 16 << 20

@@ -5,6 +5,8 @@
 3. A `safe dev` that this user runs on this host.
 4. A kubeconfig.
 
+If the last two both apply, the user must choose with --context.
+
 The options --context, --store-namespace and --as-service-account skip to the kubeconfig, and conflict with SAFE_SERVER.
 The variable SAFE_NAMESPACE alone does not change the order. The token of --as-service-account is valid for one hour.
 """
@@ -19,7 +21,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from raftsafe.client.connection import ClusterOptions, Connection
+from raftsafe.client.connection import DEV_ADMIN_CONTEXT, ClusterOptions, Connection
 from raftsafe.client.errors import ClientError, usage
 from raftsafe.install.installation import NAMESPACE
 from raftsafe.terminal import reader
@@ -77,15 +79,14 @@ def _find(env: Mapping[str, str], uid: int, shm: Path, cluster: ClusterOptions |
             raise usage(f"{key} is set, but SAFE_SERVER is not", _CONFIGURATION_HINT)
     if (path := _admin_socket(env, uid)) is not None:
         return Connection(("http://localhost",), None, None, path)
-    # A kubeconfig is used only if no `safe dev` is running.
-    if cluster is not None and kubeconfig(env) and _dev_is_stopped(folder):
-        return _connect_to_cluster(env, cluster)
+    if cluster is not None and kubeconfig(env):
+        if _dev_is_stopped(folder):
+            return _connect_to_cluster(env, cluster)
+        hint = f"choose one with --context or SAFE_CONTEXT: {DEV_ADMIN_CONTEXT}, or a context of your kubeconfig"
+        raise usage("`safe dev` is running, and you have a kubeconfig too", hint)
     connection = _connect_to_dev(folder, uid)
     if _dev_is_stopped(folder):
         notice = f"note: the `safe dev` that created {folder} has exited; run it again, or remove that directory"
-        connection = dataclasses.replace(connection, notice=notice)
-    elif cluster is not None and env.get("KUBECONFIG"):
-        notice = "note: this command uses `safe dev`, although KUBECONFIG is set; for a cluster, add --context NAME"
         connection = dataclasses.replace(connection, notice=notice)
     return connection
 

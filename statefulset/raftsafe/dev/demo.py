@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from raftsafe.client import discovery
+from raftsafe.client.connection import DEV_ADMIN_CONTEXT
 from raftsafe.client.rollouts import rollouts
 from raftsafe.dev import programs, sample_app, sample_provider, tokens
 from raftsafe.dev.harness import READY_TIMEOUT_SECONDS, DevCluster
@@ -93,6 +94,8 @@ def how_to(cluster: DevCluster, expected: Path, called: str) -> str:
     variables = [f"DEMO={shlex.quote(str(cluster.folders.path))}"]
     if cluster.folders.path != expected:
         variables.append(f"{discovery.MEMORY_VARIABLE}={shlex.quote(str(cluster.folders.path.parent))}")
+    if discovery.kubeconfig(os.environ):
+        variables.append(f"SAFE_CONTEXT={DEV_ADMIN_CONTEXT}")
     safe = programs.invocation(called)
     if safe != "safe" and Path(called).name == "safe":
         variables.append(f'PATH={shlex.quote(os.path.dirname(os.path.abspath(called)))}:"$PATH"')

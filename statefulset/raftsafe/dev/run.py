@@ -14,6 +14,7 @@ lazy from rich.live import Live
 lazy from rich.text import Text
 
 from raftsafe.client import discovery
+from raftsafe.client.connection import DEV_ADMIN_CONTEXT
 from raftsafe.client.errors import DONE, REFUSED
 from raftsafe.dev import demo as demo_setup
 from raftsafe.dev import programs
@@ -94,9 +95,13 @@ def how_to(cluster: DevCluster, expected: Path, safe: str) -> str:
     lines = [
         f"{output.counted(len(cluster.names), 'node is', 'nodes are')} ready; admin API: {', '.join(cluster.servers())}"
     ]
+    variables = []
     if cluster.folders.path != expected:
-        memory = shell.quoted(str(cluster.folders.path.parent))
-        lines += ["In another terminal, first:", f"  export {discovery.MEMORY_VARIABLE}={memory}"]
+        variables.append(f"{discovery.MEMORY_VARIABLE}={shell.quoted(str(cluster.folders.path.parent))}")
+    if discovery.kubeconfig(os.environ):
+        variables.append(f"SAFE_CONTEXT={DEV_ADMIN_CONTEXT}")
+    if variables:
+        lines += ["In another terminal, first:", f"  export {' '.join(variables)}"]
     lines.append("In another terminal:" if len(lines) == 1 else "then:")
     lines.append(f"  {safe} put demo/db --for demo/web          (prompts for the value)")
     lines.append(f"  {safe} list")

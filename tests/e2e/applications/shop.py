@@ -188,7 +188,8 @@ class Shop(abc.ABC):
         if self.server is not servers.POSTGRESQL:
             section = re.split(f"\n### .*{self.server.title}", GUIDE)[1]
             container["env"] = [yaml.safe_load(re.findall(r"`(\{name: .*?\})`", section)[0])]
-        container["env"] += [{"name": name, "value": value} for name, value in more.items()]
+        variables = {each["name"]: each["value"] for each in container["env"]} | {"TLS_MODE": "insecure"} | more
+        container["env"] = [{"name": name, "value": value} for name, value in variables.items()]
         return [account, deployment]
 
     def start_appliers(self, documents: list[Document]) -> None:

@@ -328,6 +328,7 @@ async def regrant(world, intent, granted):
 
 
 @command("rollback", choose=lambda history: _default_rollback_version(history, with_grants=False), named=False)
+@command("rollback --to the previous", choose=lambda history: _default_rollback_version(history, False), named=True)
 @command("rollback --to the oldest", choose=lambda history: history.versions[-1].version, named=True)
 async def rollback(world, intent, choose, named):
     try:

@@ -300,19 +300,6 @@ def test_nothing_to_check_says_what_has_happened(shop: Shop) -> None:
     assert "was promoted" in shop.check("false").out
 
 
-def test_put_warns_if_the_previous_value_can_expire_during_the_pause(shop: Shop) -> None:
-    assert "the previous value" not in shop.put().err
-    shop.safe("put", NAME, "--expires", "1h", stdin=OLD)
-    assert f"warning: the previous value of {NAME} expires at" in shop.put().err
-
-
-@pytest.mark.parametrize(("settled", "on_trial", "warns"), [("1h", "never", True), ("never", "1h", False)])
-def test_second_put_warns_by_the_expiry_outside_the_pause(shop: Shop, settled: str, on_trial: str, warns: bool) -> None:
-    assert shop.safe("put", NAME, "--expires", settled, stdin=OLD).code == 0
-    assert shop.safe("put", NAME, "--canary", "--pause", "--expires", on_trial, stdin=NEW).code == 0
-    assert (f"the previous value of {NAME} expires at" in shop.put(b"corrected").err) == warns
-
-
 @pytest.mark.parametrize(("typed", "code"), [(b"yes\n", 0), (b"\x03", 130)], ids=["answer", "Ctrl-C"])
 def test_check_can_prompt_at_a_terminal(shop: Shop, typed: bytes, code: int, tmp_path: Path) -> None:
     shop.put()

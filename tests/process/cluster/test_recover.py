@@ -46,7 +46,7 @@ def test_the_store_goes_on_from_the_node_that_is_left(cluster: DevCluster, tmp_p
     mount = cluster.workloads["web"].mount
     put(cluster, "kept", b"old")
     put(cluster, "changed", b"in time")
-    assert cluster.safe("put", "other/db", "--applier", "other/applier", stdin=b"waits").code == 0
+    assert cluster.safe("put", "other/db", "--applier", "other/applier", "--allow-suspicious", stdin=b"waits").code == 0
     put(cluster, "kept", b"old")  # with it a disk learns at once that those before are committed
     cluster.wait_applied()
     assert cluster.safe("recover", "--yes").code == 1, "nothing is lost"

@@ -75,7 +75,7 @@ def test_pod_verifies_only_the_granted_secrets_of_its_namespace_that_it_names(cl
 
 
 def test_applier_verifies_neither_its_secret_nor_its_login(cluster: DevCluster) -> None:
-    put(cluster, "applied/db", grants=["applied/*"], applier="applied/applier")
+    put(cluster, "applied/db", grants=["applied/*"], applier="applied/applier", allow_suspicious=True)
     put(cluster, "applied/login", grants=["applied/*"])
     file = start(cluster, "applied", "applier").mount / "login"
     assert poll(file.exists)

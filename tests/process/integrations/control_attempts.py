@@ -296,7 +296,7 @@ def choose_account(control):
     path = f"/v1/secrets/shop/login-of-{control.namespace}"
     for user in (b"shop", b"billing"):
         fields = {"user": b64encode(user).decode(), "password": "eA=="}
-        yield control.store.put(path, json={"fields": fields, "applier": "shop/applier"})
+        yield control.store.put(path, json={"fields": fields, "applier": "shop/applier", "allow_suspicious": True})
 
 
 @row("Change the number of members")

@@ -203,7 +203,8 @@ def test_commands_that_doctor_and_the_log_print_keep_the_login(redis, tmp_path):
         for remedy in (["rollback", "demo/db"], ["patch", "demo/db", *GENERATED]):
             refusals = applier.log.count("undo that with `safe rollback`")
             without_overlap = f"{{user: {app.user}, password: '{operator.login()[1]}'}}"
-            store.run("apply", "-f", "-", stdin=f"secrets: {{demo/db: {{fields: {without_overlap}}}}}".encode())
+            declared = f"secrets: {{demo/db: {{fields: {without_overlap}}}}}"
+            store.run("apply", "-f", "-", "--allow-suspicious", stdin=declared.encode())
             until(lambda: applier.log.count("undo that with `safe rollback`") > refusals)  # noqa: B023
             store.run(*remedy)
             operator.check_logins()

@@ -211,7 +211,7 @@ def test_revert_during_a_pause_ends_it(team):
 
 
 def test_argo_cd_waits_for_an_applier_unless_it_has_yet_to_deploy_it(team):
-    team.declare(applier="pods/applier", grants=["pods/applier"])
+    team.declare(applier="pods/applier", grants=["pods/applier"], allowSuspicious=True)
     team.run(APPLY)
     team.catch_up()
     resource = team.resource()

@@ -141,9 +141,10 @@ class Team:
         variables = template["spec"]["containers"][0]["env"]
         if not isinstance(self.database, PostgreSQL):
             variant = re.split(f"### .*{self.database.title}", GUIDE)[1]
-            variables = [yaml.safe_load(re.search(r"only variable is\s`(.*?)`", variant)[1])]
+            variables = [yaml.safe_load(re.search(r"variables with\s`(.*?)`", variant)[1])]
         address = HOST if self.database.port_variable else f"{HOST}:{self.database.port}"
         env = {each["name"]: each["value"].replace("database", address) for each in variables}
+        env["TLS_MODE"] = "insecure"  # this server has no certificate
         if self.database.port_variable:
             env[self.database.port_variable] = self.database.port
         self.type(code("## 5.")[0])

@@ -15,9 +15,9 @@ from raftsafe.applier.errors import NotAppliedError
 from raftsafe.applier.kinds import Kind
 from raftsafe.applier.secret import Login
 
-POSTGRESQL = {"PGHOST": "database", "PGDATABASE": "shop"}
-REDIS = {"REDIS_HOSTS": "a, b:1"}
-MYSQL = {"MYSQL_HOST": "database"}
+POSTGRESQL = {"PGHOST": "database", "PGDATABASE": "shop", "TLS_MODE": "verify-full"}
+REDIS = {"REDIS_HOSTS": "a, b:1", "TLS_MODE": "insecure"}
+MYSQL = {"MYSQL_HOST": "localhost"}
 PASSWORD = "Pass word/1"
 
 
@@ -152,7 +152,7 @@ def test_mysql_user_that_cannot_stay_is_refused(fixed, env, words):
 
 
 def test_each_kind_of_server_has_a_session_of_its_own():
-    variables = ({kind.value.host_variable: "database", "PGDATABASE": "shop"} for kind in Kind)
+    variables = ({kind.value.host_variable: "localhost", "PGDATABASE": "shop"} for kind in Kind)
     assert len({service._session_for(settings.from_environment(each)) for each in variables}) == len(Kind)
 
 
@@ -175,6 +175,31 @@ def test_each_kind_of_server_has_a_session_of_its_own():
 def test_variable_that_is_not_valid(env, words):
     with pytest.raises(NotAppliedError, match=words):
         settings.from_environment(env)
+
+
+@pytest.mark.parametrize("variable", ["PGHOST", "MYSQL_HOST", "REDIS_HOSTS"])
+@pytest.mark.parametrize(
+    "hosts", ["database", "10.0.0.1", "localhost,database", "127.0.0.1.example", "localhost.example"]
+)
+def test_remote_server_needs_a_choice_about_tls(variable, hosts):
+    env = {variable: hosts, "PGDATABASE": "shop"}
+    with pytest.raises(NotAppliedError, match="TLS_CA_FILE"):
+        settings.from_environment(env)
+    assert settings.from_environment(env | {"TLS_MODE": "verify-full"}).tls_mode == "verify-full"
+    assert not settings.from_environment(env | {"TLS_MODE": "insecure"}).tls_mode
+
+
+@pytest.mark.parametrize(
+    "env",
+    [
+        {"REDIS_HOSTS": "127.0.0.1:6379, [::1]:6380, localhost"},
+        {"MYSQL_HOST": "::1"},
+        {"PGHOST": "/run/postgresql"},
+        {"PGHOST": "database", "PGSSLMODE": "verify-full"},
+    ],
+)
+def test_local_server_and_a_choice_for_libpq_need_no_tls_mode(env):
+    assert not settings.from_environment(env | {"PGDATABASE": "shop"}).tls_mode
 
 
 def test_missing_files_are_named(tmp_path):

@@ -6,19 +6,11 @@ NAME = "payments/db"
 
 
 @pytest.mark.parametrize("has_applier", [True, False])
-@pytest.mark.parametrize(
-    "line", ["purge --yes", "delete", "revoke payments/web", "patch --expires 2099-01-01T00:00:00Z"]
-)
+@pytest.mark.parametrize("line", ["purge --yes", "delete", "revoke payments/web"])
 def test_withdrawal_says_that_the_login_stays_valid(safe, server, line, has_applier):
-    applier = ("--applier", "payments/applier") if has_applier else ()
+    applier = ("--applier", "payments/applier", "--allow-suspicious") if has_applier else ()
     safe("put", NAME, "--for", "payments/web", *applier, stdin=b"value")
     command, *options = line.split()
     result = safe(command, NAME, *options)
     assert result.code == 0
     assert ("stays valid in the system that payments/applier updates" in result.error) == has_applier
-
-
-def test_removing_the_applier_says_that_logins_stay_valid(safe, server):
-    assert "stay valid" not in safe("put", NAME, stdin=b"value").error
-    safe("patch", NAME, "--applier", "payments/applier")
-    assert "stay valid" in safe("patch", NAME, "--applier", "never").error

@@ -49,7 +49,6 @@ def test_many_and_large_secrets_are_applied(safe, server, tmp_path):
     (tmp_path / "big").write_bytes(b"x" * (1 << 20))
     (tmp_path / "f").write_text("secrets: {b/one: {value: {file: big}}, b/two: {value: {file: big}}}")
     result = safe("apply", "-f", "-", "-f", str(tmp_path / "f"), "--json", stdin=declared(600))
-    assert "602 secrets need 4 batches; each batch is atomic" in result.error
     assert len(json.loads(result.text)["secrets"]) == len(server.node.store) == 602
 
 

@@ -76,8 +76,7 @@ def test_undone_canary_names_who_undid_it_once(notes, safe):
 
 def test_advice_for_an_applier_without_overlap_keeps_the_written_password(notes, safe, server):
     notes("patch", "--applier", "payments/applier", "--allow-suspicious")
-    warning = notes("put", "--field", "key", stdin=b"chosen")
-    assert "refuses" in warning and "--generate FIELD=PATTERN --overlap DURATION" in warning
+    notes("put", "--field", "key", stdin=b"chosen")
     stalled = replace(server.node.store.get(NAME), grants=("payments/*",), applying=Applying(1, 1, 1, "unhealthy"))
     assert "may need the fields of an overlap" in appliers.describe_wait(views.secret(stalled, None))
     notes("patch", *ROTATING)

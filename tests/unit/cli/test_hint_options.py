@@ -26,13 +26,13 @@ def printed(safe, server, monkeypatch, capfd):
 
 
 def test_notes_answers_and_errors_repeat_the_typed_options(printed):
-    assert f"next: {SAFE} grant payments/db " in printed(*TYPED, "put", "payments/db", "--generate")
+    printed("put", "payments/db", "--generate")
     assert f"`{SAFE} undelete payments/db`" in printed(*TYPED, "delete", "payments/db")
     assert f"{SAFE} undelete payments/db" in printed(*TYPED, "get", "payments/db")
     assert f"`{SAFE} purge payments/db`" in printed(*TYPED, "delete", "payments/db")
     error = json.loads(printed(*TYPED, "delete", "payments/db", "--json"))["error"]
     assert f"`{SAFE} purge payments/db`" in error["hint"]
-    assert "next: safe grant payments/new " in printed("put", "payments/new", "--generate")
+    assert "`safe purge payments/db`" in printed("delete", "payments/db")
 
 
 @pytest.mark.parametrize("command", ["put", "seal"])

@@ -102,7 +102,7 @@ def test_a_version_that_no_pod_can_get_is_not_current(safe):
     assert safe("history", "a/b").text.endswith("current\n")
     safe("put", "a/b", "--not-before", "2d", stdin=b"2")
     assert safe("history", "a/b", "--no-headers").text.splitlines()[0].endswith("not valid yet")
-    safe("put", "a/login", "--generate", "--applier", "a/applier")
+    safe("put", "a/login", "--generate", "--applier", "a/applier", "--allow-suspicious")
     assert safe("history", "a/login").text.endswith("waits for the applier\n")
 
 

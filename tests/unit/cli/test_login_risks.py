@@ -60,13 +60,10 @@ def alerts(server):
 
 def test_commands_name_the_pod_and_the_field(safe, cluster):
     cluster.add(notify="")
-    said = [set_up(safe, url=URL), safe("grant", NAME, "payments/api").error, safe("doctor", "--json").text]
+    said = [set_up(safe, url=URL), safe("doctor", "--json").text]
     for text in (*said, safe("rotate", NAME, "--now").error):
         assert "not known to reload it: payments/web-0" in text and "contain its password: url" in text
         assert "2019" not in text
-    assert "reload it: payments/web-0" in safe("put", NAME, *ROTATION).error
-    declared = {"secrets": {NAME: {"fields": {"password": {"generate": "[a-z]{32}"}}, "overlap": "1h"}}}
-    assert "reload it: payments/web-0" in safe("apply", "-f", "-", stdin=json.dumps(declared).encode()).error
 
 
 def test_only_the_pod_that_is_not_known_to_reload_is_named(safe, server, cluster):
@@ -79,9 +76,9 @@ def test_only_the_pod_that_is_not_known_to_reload_is_named(safe, server, cluster
     safe("grant", NAME, "payments/applier")
     assert "a rotation of" not in set_up(safe) and not alerts(server)
     cluster.add("forgotten", notify="")
-    assert "reload it: payments/forgotten-9;" in safe("grant", NAME, "payments/api").error and alerts(server)
+    assert "reload it: payments/forgotten-9;" in safe("patch", NAME, "--rotate-every", "30d").error and alerts(server)
     cluster.status = 500
-    assert "it is unknown which logins" in safe("grant", NAME, "payments/api").error and alerts(server)
+    assert "it is unknown which logins" in safe("patch", NAME, "--rotate-every", "30d").error and alerts(server)
     assert "a rotation of" not in safe("patch", NAME, "--applier", "never").error and not alerts(server)
 
 
@@ -89,13 +86,6 @@ def test_health_check_does_not_show_that_a_pod_reloads(safe, server, cluster):
     """It also passes with the old login, until the overlap ends."""
     cluster.add(notify="", verify=True)
     assert "not known to reload it: payments/web-0" in set_up(safe) and alerts(server)
-
-
-def test_grant_before_the_first_pod_says_what_it_needs(safe, cluster):
-    set_up(safe)
-    cluster.add_workload("cronjobs", "report", account="report")
-    said = safe("grant", NAME, "payments/new", "payments/report", "payments/applier").error
-    assert "pods of payments/new must reload" in said
 
 
 def test_user_name_and_other_logins_are_no_risk(safe, cluster):

@@ -10,7 +10,7 @@ pytestmark = pytest.mark.slow
 
 NAME, LEAKED = "payments/db", b"set-by-hand"
 WARNING = "brings back a retired or replaced value in password"
-MANIFEST = json.dumps({"secrets": {NAME: {"fields": {"password": LEAKED.decode()}}}}).encode()
+MANIFEST = json.dumps({"secrets": {NAME: {"fields": {"password": LEAKED.decode()}, "allow-suspicious": True}}}).encode()
 
 
 @pytest.fixture
@@ -71,7 +71,10 @@ def test_restore_warns_even_if_the_password_has_left_the_history(do, tmp_path, r
         assert (WARNING in do(f"backup restore {tmp_path}/backup --replace {option}")) == bool(rotations)
 
 
-@pytest.mark.parametrize(("line", "warns"), [("put NAME --field password", True), ("patch NAME --field host", False)])
+@pytest.mark.parametrize(
+    ("line", "warns"),
+    [("put NAME --field password --overlap never --allow-suspicious", True), ("patch NAME --field host", False)],
+)
 def test_undo_warns_if_the_canary_had_replaced_the_password(do, line, warns):
     do(f"{line} --canary", b"new")
     assert (WARNING in do("rollout undo NAME")) == warns

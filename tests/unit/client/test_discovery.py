@@ -229,9 +229,13 @@ def test_a_kubeconfig_is_found_last_unless_a_cluster_is_named(files: Path, monke
     assert entered.paths == ["/k"]
     running = claims.lock(dev(files))
     assert running is not None
-    found = find(config, UID, files, ClusterOptions())
-    assert found.servers == ("https://127.0.0.1:8501",) and "uses `safe dev`" in found.notice
-    assert not find({"HOME": str(files)}, UID, files, ClusterOptions()).notice, "the user has chosen no kubeconfig"
+    assert find({"HOME": str(files)}, UID, files, ClusterOptions()).servers == ("https://127.0.0.1:8501",)
+    (files / ".kube").mkdir()
+    (files / ".kube" / "config").touch()
+    for ambiguous in (config, {"HOME": str(files)}):
+        with pytest.raises(ClientError, match="`safe dev` is running") as caught:
+            find(ambiguous, UID, files, ClusterOptions())
+        assert "safe-dev-admin" in caught.value.hint
     assert find({**config, **env(files, "https://a:1")}, UID, files, ClusterOptions()).servers == ("https://a:1",)
     find(config, UID, files, named)
     assert entered.paths == ["/k", "/k"], "named"

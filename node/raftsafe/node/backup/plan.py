@@ -22,6 +22,7 @@ from raftsafe.model.attributes import NONE, Attributes
 from raftsafe.model.errors import Rejected
 from raftsafe.model.grants import uncovered
 from raftsafe.node.backup.entry import BackupEntry, settled_version
+from raftsafe.node.backup.header import RECOVERY_KEY
 from raftsafe.node.store.records import DELETED, SUPERSEDED, Access, Record
 from raftsafe.sidecar.wire import names
 
@@ -175,6 +176,8 @@ class RestorePlan:
         kept = RestoreStep(name, "kept", before, saved.access, other_value, at_once=at_once)
         # The user has named this deleted secret, and it has not changed since the restore was planned (`as_of`).
         if stored.deleted and name in self.part.names and stored.edited <= self.as_of:
+            if name == RECOVERY_KEY:
+                return kept.skipped("invalid", "the backup's recovery key may be older than the deleted one")
             return kept._replace(action="restored")
         # `replace` does not apply to the store's own secrets, such as its recovery key.
         if self.replace and not name.startswith(OWN_SECRETS_PREFIX):

@@ -22,13 +22,16 @@ from raftsafe.cli import (
     parsing,
     previews,
     printing,
+    stored_secrets,
 )
-from raftsafe.cli.advice.write_report import Report, read_stored, writes_of
+from raftsafe.cli.advice import write_report
 from raftsafe.cli.previews import PERHAPS_UPDATED, FieldChange
 from raftsafe.client import old_store
-from raftsafe.client.advice.write import Write, has_added_canary
+from raftsafe.client.advice import write_notes
+from raftsafe.client.advice.write_notes import has_added_canary
 from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import ClientError
+from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import AppliedSecret
 from raftsafe.model.api.requests import Declared
 from raftsafe.terminal import output
@@ -38,7 +41,6 @@ lazy from raftsafe.cli.input import apply_files
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
 
-WORKLOAD_PLACEHOLDER = "NAMESPACE/SERVICEACCOUNT"
 MAX_NAMES_SHOWN = 10
 """The number of secrets that one note names."""
 
@@ -115,11 +117,6 @@ def apply(
     if allow_suspicious:
         secrets = [replace(secret, allow_suspicious=True) for secret in secrets]
     secret_batches = batches.split(secrets)
-    if len(secret_batches) > 1:
-        output.note(
-            f"note: {len(secrets)} secrets need {len(secret_batches)} batches; "
-            "each batch is atomic, but the whole is not"
-        )
     if dry_run or dry_run_client:
         _run_preview(secrets, timeout, ask_store=not dry_run_client, as_json=as_json)
     else:
@@ -139,52 +136,43 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
     Several batches are not atomic together, so a dry run checks all of them before the first write.
     """
     if not secret_batches:
-        _show_success(secrets, batches.ApplyOutcome(), as_json)
+        _show_success(batches.ApplyOutcome(), as_json)
         return
     client = click.get_current_context().with_resource(options.client(timeout))
     old_store.refuse_for_patterns(client, (each for secret in secrets for each in secret.patterns.values()))
     if len(secret_batches) > 1:
         _check_with_store(client, secret_batches, dry_run=False)
-    report = Report(client)
-    writes = writes_of(secrets, read_stored(client, secrets), is_dry_run=False)
-    report.before(writes)
+    stored = stored_secrets.read(client, [secret.name for secret in secrets if not secret.canary])
     outcome = batches.send(client, secret_batches)
-    report.after(list(zip(writes, outcome.applied, strict=False)))  # after an error, the rest is not applied
+    for secret, answer in zip(secrets, outcome.applied, strict=False):  # after an error, the rest is not applied
+        write_report.after(client, secret, answer, secret.patterns)
     results = ((secret.name, secret.result, secret) for secret in outcome.applied)
     _note_canaries(client, secrets, results, is_dry_run=False)
     if not as_json:
-        for secret in outcome.applied:
-            effects.note(secret)
+        for answer in outcome.applied:
+            effects.note(answer)
     if outcome.error is not None:
         if len(secret_batches) > 1:
             _show_partial(outcome, as_json)
         raise outcome.error
-    applied = zip(writes, outcome.applied, strict=True)
-    repeated = {write.name for write, answer in applied if _is_on_trial(write, answer)}
+    repeated = {answer.name for answer in outcome.applied if _is_on_trial(stored.get(answer.name), answer)}
     with following.then_follow(client, outcome.applied, repeated):
-        _show_success(secrets, outcome, as_json)
+        _show_success(outcome, as_json)
 
 
-def _is_on_trial(write: Write, answer: AppliedSecret) -> bool:
+def _is_on_trial(stored: Secret | None, answer: AppliedSecret) -> bool:
     """A pipeline that is run again changes nothing, and must not succeed while the canary of its first run waits."""
-    canary = write.stored.canary if write.stored is not None else None
-    if canary is None or canary.state != "running" or canary.is_rotation or write.request.canary:
+    canary = stored.canary if stored is not None else None
+    if canary is None or canary.state != "running" or canary.is_rotation:
         return False
     return canary.version == answer.version
 
 
-def _show_success(secrets: list[Declared], outcome: batches.ApplyOutcome, as_json: bool) -> None:
-    """Show the result for each secret, and suggest a grant if a new secret has none."""
+def _show_success(outcome: batches.ApplyOutcome, as_json: bool) -> None:
     if as_json:
         output.say_json({"index": outcome.index, "secrets": list(map(to_json, outcome.applied))})
-        return
-    _show_table(outcome)
-    created = {secret.name for secret in outcome.applied if (secret.result, secret.version) == ("created", 1)}
-    if ungranted := [secret.name for secret in secrets if secret.name in created and secret.grants is None]:
-        output.note(
-            "new secrets without `for` are not granted to any workload yet; "
-            f"next: safe grant {ungranted[0]} {WORKLOAD_PLACEHOLDER}"
-        )
+    else:
+        _show_table(outcome)
 
 
 def _check_with_store(
@@ -274,13 +262,12 @@ def _show_preview(
     client: Client, secrets: list[Declared], predicted: list[AppliedSecret] | None, as_json: bool
 ) -> None:
     """Print what would change in each secret. `predicted` is the result of the store's dry run, if there was one."""
-    stored = read_stored(client, secrets)
+    stored = stored_secrets.read(client, [secret.name for secret in secrets])
     entries = previews.build(client, secrets, predicted, stored)
-    report = Report(client)
-    writes = writes_of(secrets, stored, is_dry_run=True)
-    report.before(writes)
-    expected = predicted or [previews.as_answer(entry) for entry in entries]
-    report.after(list(zip(writes, expected, strict=True)))
+    for secret in secrets:
+        write_report.warn(secret.name, write_notes.about_patterns(secret.patterns))
+    for answer in predicted or ():
+        write_report.warn(answer.name, write_notes.about_answer(answer))
     results = [(entry.name, entry.result, entry.predicted) for entry in entries]
     _note_canaries(client, secrets, results, is_dry_run=True)
     if as_json:

@@ -11,11 +11,7 @@ from raftsafe.client.errors import DONE, REFUSED, ClientError, usage
 from raftsafe.model.api import queries, routes
 from raftsafe.model.api.answers_changes import Written
 from raftsafe.terminal import output
-lazy from raftsafe.cli.usage.losses import (
-    Loss,  # slow to import
-    Losses,  # slow to import
-    describe_use_by_store,  # slow to import
-)
+lazy from raftsafe.cli.usage.losses import Loss, Losses  # slow to import
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -41,20 +37,16 @@ def _change_each(
     """Send a change for each name, print `describe(response)` for it, and return the exit code.
 
     A refusal does not stop the remaining changes, but any other error does. The error codes in `ignored` count as
-    success. If the change `withdraws` a secret, the pods and workloads that lose it are named.
+    success. If the change `withdraws` a secret, the pods that lose it are named.
     """
     names_losses = withdraws and not as_json
-    if names_losses:
-        _warn_of_use_by_store(names)
     exit_code = DONE
     output_error = None
-    lost = []
     with options.client(timeout) as client, Losses(client.connection) as losses:
         for number, name in enumerate(names, start=1):
             try:
                 loss = losses.look_up(name) if names_losses else Loss()
                 answer = send(client, name)
-                lost.append(loss)
                 if loss.warning:
                     output.note(loss.warning)
                 answers.show(answer, as_json, describe(answer))
@@ -71,8 +63,6 @@ def _change_each(
                 _print_error(error, name, names[number:], as_json)
                 if exit_code != REFUSED:
                     break
-        for line in losses.describe_workloads(lost, timeout):
-            output.note(line)
     if output_error is not None and exit_code == DONE:
         raise output_error
     return exit_code
@@ -86,14 +76,8 @@ def _print_error(error: ClientError, name: str, remaining: Sequence[str], as_jso
     printing.print_error(error, as_json=as_json, name=name)
 
 
-def _warn_of_use_by_store(names: Sequence[str]) -> None:
-    for warning in filter(None, map(describe_use_by_store, names)):
-        output.note(warning)
-
-
 def _warn_before_question(names: Sequence[str], timeout: float) -> None:
     """Name everything that would lose these secrets, while the user can still decline."""
-    _warn_of_use_by_store(names)
     with options.client(timeout) as client, Losses(client.connection) as losses:
         found = [losses.look_up(name) for name in names]
         for loss in found:

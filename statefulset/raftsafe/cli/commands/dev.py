@@ -75,6 +75,7 @@ def dev(
       safe list
       safe --context safe-dev-viewer list            as a user with only that role; likewise -editor, -revealer
                                                      and -operator. Without it you have all permissions
+    If you have a kubeconfig, first run `export SAFE_CONTEXT=safe-dev-admin` in that terminal.
     This shell's SAFE_* variables are not passed to the nodes, because they belong to another store; use --set instead.
     Ctrl-C stops it and removes everything, except the directory of --dir. It is not reachable from other machines.
     """

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import click
 
 from raftsafe.cli import answers, arguments, options, parsing, printing
-from raftsafe.cli.advice import cluster_notes, rotation_warnings, takeover_warnings
+from raftsafe.cli.advice import cluster_notes
 from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import REFUSED, ClientError
 from raftsafe.model import shell
@@ -33,8 +33,6 @@ def grant(name: str, workloads: tuple[str, ...], as_json: bool, timeout: float) 
     unique_workloads = tuple(dict.fromkeys(workloads))
     with options.client(timeout) as client:
         answer = client.send(routes.GRANTS, name, requests.Grants(add=unique_workloads))
-        cluster_notes.warn_of_accounts(client, {name: unique_workloads})
-        rotation_warnings.warn_of_logins(client, name, unique_workloads)
     answers.show(answer, as_json, f"{name} is granted to {', '.join(unique_workloads)}")
 
 
@@ -64,7 +62,6 @@ def revoke(name: str, workloads: tuple[str, ...], as_json: bool, timeout: float)
         if outcome.has_removed_grants:
             answers.show(answer, as_json, "\n".join(outcome.lines(name)), still=still)
     finally:  # also if standard output is lost
-        takeover_warnings.warn_of_lone_applier(before, answer.grants)
         still_granted = [f"{workload} still gets {name}, through {grant}" for workload, grant in outcome.still]
         if not as_json:  # with --json they are part of the result, or of the error below
             for line, (_, grant) in zip(still_granted, outcome.still, strict=True):

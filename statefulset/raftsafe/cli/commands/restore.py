@@ -112,7 +112,7 @@ def restore(
         output.say_json({"file": str(file), **to_json(result), "replace": replace})
     elif not dry_run:
         output.advise(format_report(str(file), result, replace))
-    output.note(describe_recovery_key(result))
+    _note_recovery_key(result)
     if result.skipped:
         raise _skipped_error(result)
 
@@ -281,25 +281,17 @@ def _describe_undo(result: Restored) -> list[str]:
     return lines
 
 
-def describe_recovery_key(result: Restored) -> str:
-    """Describe which recovery key decrypts later backups, and how to replace it.
-
-    The public recovery key is stored as a secret. A restore can therefore bring back a key that was stolen or lost
-    since the backup, which deserves a warning.
-    """
-    in_use = result.recovery_keys_in_use
-    restored = result.recovery_key_restored
-    if not in_use:
-        return "warning: the store has no recovery key, and cannot be backed up\nto create one: safe backup keygen FILE"
-    keys = ", ".join(in_use)
-    command = "safe backup keygen FILE --replace"
-    if not restored:
-        return f"note: later backups are encrypted for this store's recovery key {keys}\nto replace it: {command}"
-    verb = "would be" if result.dry_run else "are"
-    return (
-        f"warning: later backups {verb} encrypted for the backup's recovery key {keys}\n"
-        f"if it was stolen, lost or replaced since the backup, run this after the restore:\n  {command}"
-    )
+def _note_recovery_key(result: Restored) -> None:
+    """A store that has a recovery key keeps it. A new one takes the backup's, which only its holder can judge."""
+    if not result.recovery_keys_in_use:
+        output.note("warning: the store has no recovery key, and cannot be backed up; run `safe backup keygen FILE`")
+    elif result.recovery_key_restored:
+        keys = ", ".join(result.recovery_keys_in_use)
+        verb = "would be" if result.dry_run else "are"
+        output.note(
+            f"note: later backups {verb} encrypted for the backup's recovery key {keys}; if that is not the key that "
+            "you keep, run `safe backup keygen FILE --replace`"
+        )
 
 
 def show_notes(contents: Contents) -> None:

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 import click
 
 from raftsafe.cli import answers, following, options, parsing
-from raftsafe.cli.advice import cluster_notes, rotation_warnings
-from raftsafe.client.advice.write import has_added_canary
+from raftsafe.cli.advice import rotation_warnings, write_report
+from raftsafe.client.advice import write_notes
 from raftsafe.client.errors import ClientError, usage
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
@@ -87,11 +87,10 @@ def rotate(name: str, force: bool, now: bool, as_json: bool, timeout: float) -> 
         secret = _read_after_rotation(client, name)
         with following.then_follow(client, [answer]):
             _report(name, answer, secret, force=force, now=now, as_json=as_json)
-            if _is_rotating(secret) and not (now or as_json or has_added_canary(answer)):
+            if _is_rotating(secret) and not (now or as_json or write_notes.has_added_canary(answer)):
                 output.note(f"follow the rotation: safe get {name}")
             if secret is not None and secret.applier:
                 rotation_warnings.warn_of_logins(client, name)
-            cluster_notes.warn_of_secret_users(client, [name], has_applier=bool(secret and secret.applier))
 
 
 def _report(name: str, answer: Written, secret: Secret | None, *, force: bool, now: bool, as_json: bool) -> None:
@@ -101,10 +100,7 @@ def _report(name: str, answer: Written, secret: Secret | None, *, force: bool, n
         output.note(f"warning: {name} no longer waits for its applier, so logins may be rejected until that works")
     elif force and not as_json and secret is not None and secret.applier:
         output.note("warning: the logins of the pods that were not waited for fail once their value is retired")
-    if answer.pruned:
-        answers.note_pruned(name)
-    elif now and not as_json:
-        output.note("the old values remain in its history")
+    write_report.warn(name, write_notes.about_answer(answer))
     if now:
         _note_kept_fields(name, secret)
         _note_kept_version(answer, secret)

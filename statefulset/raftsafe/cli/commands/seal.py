@@ -7,12 +7,14 @@ import click
 from msgspec.structs import replace
 
 from raftsafe.cli import arguments, options, parsing
-from raftsafe.cli.advice import emptied_fields, rotation_warnings
+from raftsafe.cli.advice import write_report
 from raftsafe.cli.input import files, times
 from raftsafe.cli.input.fields import VALUE_SECTIONS, FieldValues, Sources, source_options
 from raftsafe.cli.sealing import public_key, seal
 from raftsafe.client import accounts, attributes
-from raftsafe.client.errors import usage
+from raftsafe.client.advice import write_notes
+from raftsafe.client.errors import REFUSED, ClientError, usage
+from raftsafe.model import suspicious
 from raftsafe.model.api import routes
 from raftsafe.model.attributes import Attributes
 from raftsafe.terminal import output
@@ -35,6 +37,7 @@ def manifest(
     policy: str,
     canary: bool = False,
     pause: bool = False,
+    allow_suspicious: bool = False,
 ) -> dict[str, Any]:
     """Build the SafeSecret resource (raftsafe.io/v1alpha1, see statefulset/base/crd.yaml).
 
@@ -53,6 +56,8 @@ def manifest(
         spec["canary"] = True
     if pause:
         spec["pause"] = True
+    if allow_suspicious:
+        spec["allowSuspicious"] = True
     spec |= attributes.to_spec(change)
     if policy:
         spec["deletionPolicy"] = policy
@@ -85,6 +90,7 @@ def _check_applier(_ctx: click.Context, _param: click.Parameter, text: str | Non
 @click.command("seal", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
 @click.argument("name", type=arguments.SECRET, metavar="NAMESPACE/NAME", required=False)
 @source_options
+@options.allow_suspicious_option
 @click.option(
     "--for",
     "grants",
@@ -135,6 +141,7 @@ def seal_(
     timeout: float,
     pause: bool = False,
     applier: str | None = None,
+    allow_suspicious: bool = False,
     **sources: Any,
 ) -> None:
     """Print a SafeSecret that can be committed to Git. Only this store can decrypt its values, and only as these fields
@@ -145,7 +152,8 @@ def seal_(
       safe seal payments/db --sealing-key sealing.pub --for api < password > db.yaml
       kubectl apply -f db.yaml
 
-    A service account without a namespace is in that of the SafeSecret.
+    A service account without a namespace is in that of the SafeSecret. --allow-suspicious sets `allowSuspicious` in it,
+    and so does --allow-empty if a value is empty.
 
     Values come from the same sources as for `safe put`, and are not sent anywhere. Sealing the same value twice gives
     different output. With --rotate-every or --overlap, the fields of --generate are declared instead of sealed, and the
@@ -164,15 +172,17 @@ def seal_(
         hint = "specify the secret: safe seal NAMESPACE/NAME; for a Kubernetes Secret as JSON, add --from-json -"
         raise usage("no secret name was given", hint)
     values = FieldValues(Sources(**sources), in_store=in_store)
-    if values.blank:
-        _warn_about_blank(name, values.blank, timeout, offline=key is not None)
-    values.note_suspicious()
+    if not allow_suspicious:
+        _refuse_mistakes(name, values, allow_empty=sources["allow_empty"])
+    has_wanted_blank = sources["allow_empty"] and not all(value.strip() for value in values.data.values())
+    write_report.warn(name, write_notes.about_patterns(values.given_patterns))
     times.note_resolved(name)
     # With rotation settings, the key was not loaded above. It is needed after all if some fields are not generated.
     sealed = seal(public_key(key_text or _load_public_key(key, timeout)), name, values.data) if values.data else {}
     change = attributes.with_patterns(change, values.patterns, canary)
-    rotation_warnings.warn(name, change)
-    document = manifest(name, sealed, grants, change, deletion_policy or "", canary, pause)
+    document = manifest(
+        name, sealed, grants, change, deletion_policy or "", canary, pause, allow_suspicious or has_wanted_blank
+    )
     manifest_text = manifests.render([document]).strip()
     output.say(manifest_text)
     for field, value in values.values_to_show.items():
@@ -181,18 +191,14 @@ def seal_(
         output.note("this is too large for a plain `kubectl apply`: use `kubectl apply --server-side`")
 
 
-def _warn_about_blank(name: str, fields: tuple[str, ...], timeout: float, *, offline: bool) -> None:
-    """Warn about the blank fields that would replace stored values, or about all if the store cannot be asked.
-
-    A blank field is `NAME=` in a .env file, as an unset variable leaves it. `offline` means that --sealing-key was
-    given, so the store is not contacted.
-    """
-    emptied = emptied_fields.Emptied(fields)
-    if not offline:
-        with options.client(timeout) as client:
-            emptied = emptied_fields.find(client, name, fields)
-    if emptied.fields:
-        emptied_fields.warn(name, emptied, "applying this manifest replaces")
+def _refuse_mistakes(name: str, values: FieldValues, *, allow_empty: bool) -> None:
+    """Raise ClientError for a value that the store would refuse only after it has been committed to Git."""
+    for field, value in sorted(values.data.items()):
+        if allow_empty and value.isspace():
+            continue
+        if mistake := suspicious.find_mistake(field, value):
+            refusal = suspicious.refusal(name, mistake.cause, mistake.remedy)
+            raise ClientError(refusal.message, code=refusal.code, exit_code=REFUSED, hint=refusal.hint)
 
 
 def _load_public_key(key: Path | None, timeout: float) -> str:

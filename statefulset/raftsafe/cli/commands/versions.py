@@ -22,8 +22,9 @@ from raftsafe.model.api.answers_changes import Written
 from raftsafe.model.errors import Rejected
 from raftsafe.model.field_changes import Reading
 from raftsafe.terminal import output
+lazy from raftsafe.cli.advice import write_report
 lazy from raftsafe.client import merge
-lazy from raftsafe.client.advice import unread_fields
+lazy from raftsafe.client.advice import unread_fields, write_notes
 lazy from raftsafe.client.merge import few_pods
 lazy from raftsafe.client.rollouts import evidence, kept_values, rollouts
 lazy from raftsafe.client.rollouts.gather_census import PodLookup
@@ -319,8 +320,7 @@ def rollback(
             if with_grants:
                 _explain_with_grants_error(error, name, to, replaced_by_restore)
             raise
-    if answer.pruned:
-        answers.note_pruned(name)
+    write_report.warn(name, write_notes.about_answer(answer))
     restored_parts = "fields, grants and window" if with_grants else "fields"
     answers.show(answer, as_json, f"{name} is at version {answer.version}, with the {restored_parts} of version {to}")
     _note_rotation(answer)

@@ -17,7 +17,6 @@ import click
 
 from raftsafe.cli import arguments, effects, options, printing
 from raftsafe.cli.input import files
-from raftsafe.client.advice import input_notes
 from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import reading, usage
 from raftsafe.model.api.answers_changes import Written
@@ -87,9 +86,10 @@ source_options = options.combine(
     click.option("--allow-empty", is_flag=True, help="Accept an empty value."),
 )
 VALUE_SECTIONS = {
-    "Values": ("--field", "--file", "--from-file", "--from-dir", "--from-env-file", "--from-json", "--allow-empty"),
+    "Values": ("--field", "--file", "--from-file", "--from-dir", "--from-env-file", "--from-json"),
+    "Checks": ("--allow-empty", "--allow-suspicious"),
     "Generated values and rotation": ("--generate", "--show-generated", "--rotate-every", "--overlap"),
-    "Delivery": ("--for", "--not-before", "--expires", "--keep-window", "--applier"),
+    "Delivery": ("--for", "--not-before", "--expires", "--applier"),
     "Canaries": ("--always-canary", "--canary", "--no-canary", "--pause"),
 }
 """The sections of the help pages of the commands that take values."""
@@ -157,10 +157,8 @@ class FieldValues:
         generated = _generate_values(sources.generate, in_store, sources.show_generated)
         values = _read_values(sources, generated)
         if generated and reader.ignores_stdin():
-            output.note(
-                "warning: standard input is ignored, because --generate makes a random value; to store the input, omit "
-                "--generate; if there is none, add </dev/null"
-            )
+            hint = "nothing was sent; to store the input, omit --generate; to ignore it, add </dev/null"
+            raise usage("standard input has data, but --generate makes a random value", hint)
 
         self.generated = {} if in_store else dict(generated)
         """The values that were generated here, by field."""
@@ -174,17 +172,12 @@ class FieldValues:
         """The size of each field, including those that the store will generate."""
         self.summary = describe_sizes(values)
         """The sizes of the values, for the user."""
-        self.blank = () if sources.allow_empty else tuple(field for field, value in values.items() if not value)
-        """The empty fields of a .env or JSON file. A variable may be unset: see cli/advice/emptied_fields.py."""
+        self.blank = () if sources.allow_empty else tuple(field for field, value in self.data.items() if not value)
+        """The empty fields that must not replace a stored value, because a variable may be unset."""
         self.values_to_show = (
             {field: value.decode() for field, value in self.generated.items()} if sources.show_generated else {}
         )
         """The generated values to print, for --show-generated."""
-
-    def note_suspicious(self) -> None:
-        """Print to standard error what looks like a mistake in the values, such as a trailing newline."""
-        supplied = {field: value for field, value in self.data.items() if field not in self.generated}
-        output.note_each([*input_notes.about_values(supplied), *input_notes.about_patterns(self.given_patterns)])
 
     def show(self, answer: Written, text: str, as_json: bool) -> None:
         """Print the result of the write and any requested generated values."""
@@ -261,8 +254,6 @@ def _merge_sources(
         fields, notes = parse(path)
         replacements = dict(fields)
         kept = [pair for pair in merged if pair[0] not in replacements]
-        if len(kept) < len(merged):
-            notes.append(f"it replaces {len(merged) - len(kept)} of the fields given before")
         for note in notes:
             output.note(f"note: {prefix}{note}")
         merged = kept + fields

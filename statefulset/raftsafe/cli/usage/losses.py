@@ -12,7 +12,6 @@ from raftsafe.client.errors import UNAVAILABLE, ClientError
 from raftsafe.client.http import Client
 from raftsafe.client.rollouts import rollouts
 from raftsafe.client.together import BackgroundCall
-from raftsafe.install.installation import BOOKKEEPING_SECRETS, RECOVERY_KEY
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.model.api import routes
 from raftsafe.model.api.answers import Secret
@@ -31,15 +30,6 @@ class Loss:
     secret: Secret | None = None
     other_pods: tuple[str, ...] = ()
     """The pods that have no files to lose: they wait for the secret, or have read it once at startup."""
-
-
-def describe_use_by_store(name: str) -> str:
-    """Return a warning if the store itself uses the secret, or else ""."""
-    if name == RECOVERY_KEY:
-        return f"warning: {name} is the store's recovery key, and no backup can be saved without it"
-    if name in BOOKKEEPING_SECRETS:
-        return f"warning: {name} is the store's record of its last verified backup"
-    return ""
 
 
 class Losses:
@@ -80,7 +70,7 @@ class Losses:
     def describe_workloads(self, losses: list[Loss], seconds: float) -> Iterator[str]:
         """Yield lines about the workloads that ask for these secrets, such as a CronJob between its runs.
 
-        This lists a whole cluster, for at most `seconds`. A deletion does not change the result, so it need not wait.
+        This lists a whole cluster, for at most `seconds`. Only the question of `safe purge` is worth that.
         """
         secrets = [loss.secret for loss in losses if loss.secret is not None]
         if not secrets:

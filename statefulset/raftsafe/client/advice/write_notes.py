@@ -1,79 +1,69 @@
-"""Decides what a write of a secret is warned about, for `safe put`, `patch`, `apply` and a SafeSecret. Pure.
+"""Decides the warnings about a write, for `safe put`, `patch`, `apply`, `seal` and a SafeSecret. Pure.
 
-A writer reads the secret once, reports `before` and `_field_notes.about_unread_fields`, writes, and reports `after`.
-This module says which rules apply, and in which order. No rule refuses a write, because scripts rely on each of these
-writes.
+Each names a choice that only the user can make. What is certain to do harm is refused by the store instead
+(node/api/refusals.py), and what may go wrong later is a finding of `safe doctor`. No warning quotes a value.
 """
 
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import NamedTuple
 
-from raftsafe.client import appliers
-from raftsafe.client.advice import field_notes, input_notes, setting_notes, takeover
-from raftsafe.client.advice.note import INVENTED_FIELD, LOGINS_AT_RISK, Note
-from raftsafe.client.advice.write import Answer, Write, has_changed
-from raftsafe.model.api.answers_changes import BROUGHT_BACK, CANARY_ADDED, JSON_INVALID
+from raftsafe.model.api.answers_changes import BROUGHT_BACK, CANARY_ADDED, AppliedSecret, Written
+from raftsafe.model.attributes import Attributes
+from raftsafe.sidecar.wire import names
+lazy from raftsafe.model import patterns
 
-_CONTENT_REASONS: Final = {JSON_INVALID: "InvalidJSON", BROUGHT_BACK: "OldPassword"}
-"""The reason for each code of the store's warnings. The other codes are about certificates."""
-
-
-def before(write: Write) -> Iterator[Note]:
-    """Yield the warnings whose cause the secret no longer shows after the write."""
-    stored = write.stored
-    invented = takeover.describe_invented(stored, write.attributes, write.generated)
-    if invented:
-        yield Note(INVENTED_FIELD, invented)
-
-    lone_applier = takeover.describe_lone_applier(stored, write.attributes, write.grants)
-    if lone_applier:
-        yield Note("OnlyApplierGranted", lone_applier)
-
-    keeps_canary = write.has_canary or write.attributes.tries_rotations
-    if write.request.patterns and not keeps_canary and not (stored and stored.tries_changes):
-        option = "--canary" if write.is_put else "`canary: true`"
-        yield from setting_notes.about_lost_canary(stored, option)
+Answer = Written | AppliedSecret
+"""The store's response to a put or a patch, or to one secret of an apply."""
 
 
-def after(write: Write, answer: Answer, now_ms: int) -> Iterator[Note]:
-    """Yield the notes about an accepted write. One that changes nothing is told only of lasting problems."""
-    if has_changed(answer):
-        yield from field_notes.about_values(write, answer)
-        yield from field_notes.about_kept_values(write, answer)
-        yield from setting_notes.about_grants(write)
-        yield from setting_notes.about_applier(write, answer)
-        yield from setting_notes.about_lost_settings(write, answer)
-    if write.changes_values(answer) and not answer.undone:
-        yield from field_notes.about_removed_fields(write, answer)
-    yield from field_notes.about_layout(write)
-    if write.is_patch:
-        yield from field_notes.about_patched_fields(write)
-        yield from field_notes.about_generated_once(write)
-    yield from setting_notes.about_window(write, answer, now_ms)
-    yield from setting_notes.about_expiry_in_pause(write, answer, now_ms)
-    yield from input_notes.about_patterns(write.generated)
-    if any(write.request.given().values()):  # clearing a setting causes no conflict
-        kept = None if write.is_put else write.stored  # a put draws new values
-        yield from setting_notes.about_conflicts(write.name, write.attributes, kept, now_ms)
-    yield from about_contents(answer, is_dry_run=write.is_dry_run)
+class Note(NamedTuple):
+    reason: str
+    """The reason of a SafeSecret's Event. Users filter Events by it, so it must not change."""
+    text: str
 
 
-def about_contents(answer: Answer, *, is_dry_run: bool) -> Iterator[Note]:
-    """Yield what the store has found wrong with the values, and what it did about that."""
+def has_added_canary(answer: Answer) -> bool:
+    """Return whether the store has begun a canary that the write did not ask for."""
+    return any(warning.code == CANARY_ADDED for warning in answer.warnings)
+
+
+def about_patterns(generated: Mapping[str, str]) -> Iterator[Note]:
+    """Warn of the patterns, given by field, whose values are easy to guess or probably not what was meant."""
+    if not generated:  # most writes have none, and `patterns` is slow to import
+        return
+    for text in patterns.weak(generated):
+        yield Note("WeakPattern", text)
+    for text in patterns.literal_syntax(generated):
+        yield Note("LiteralPattern", text)
+
+
+def about_expiry(request: Attributes, now_ms: int) -> Iterator[Note]:
+    if request.has_expired(now_ms):
+        yield Note("NotDelivered", "it is now expired: no workload gets it any more")
+
+
+def about_layout(before: Collection[str], after: Collection[str]) -> Iterator[Note]:
+    """A secret whose only field is `value` is a file in pods, and any other is a directory."""
+    was_file = set(before) == {names.PLAIN_FIELD}
+    is_file = set(after) == {names.PLAIN_FIELD}
+    if was_file and not is_file:
+        yield Note("FieldsChanged", "workloads had it as one file, and now have a directory with a file for each field")
+    elif is_file and not was_file:
+        yield Note("FieldsChanged", "workloads had it as a directory, and now have one file")
+
+
+def about_answer(answer: Answer) -> Iterator[Note]:
+    """Yield the store's own warnings. Only a node of 0.11.0 has any about certificates, which newer ones refuse."""
+    if answer.pruned:
+        yield Note("SettingsChanged", "its older versions were removed, because the namespace is at its quota")
     for warning in answer.warnings:
-        if warning.code == CANARY_ADDED:
-            continue  # the writer follows that canary
-        reason = _CONTENT_REASONS.get(warning.code, "InvalidCertificate")
-        yield Note(reason, warning.message, subject=answer.name)
-    if answer.in_progress:
-        for risk in appliers.describe_risks(answer.name, answer.in_progress):
-            yield Note(LOGINS_AT_RISK, risk, level="note")
-    if answer.undone:
-        was = "would be" if is_dry_run else "was"
-        previous = f"pods keep the previous value, as version {answer.undone.version}"
-        kept = "the secret has no value" if answer.undone.deleted else previous
-        yield Note(
-            "CanaryUndone",
-            f"the canary of {answer.name} version {answer.version} {was} undone before any pod had it, and {kept}; to "
-            "deliver it anyway, write it without a canary",
-        )
+        if warning.code != CANARY_ADDED:  # the writer follows that canary
+            yield Note("OldPassword" if warning.code == BROUGHT_BACK else "SuspiciousValue", warning.message)
+
+
+def by_reason(notes: Iterable[Note]) -> dict[str, str]:
+    """Return the message of each Event. A SafeSecret has one Event for each reason, so such notes are joined."""
+    texts: dict[str, list[str]] = {}
+    for note in notes:
+        texts.setdefault(note.reason, []).append(note.text)
+    return {reason: "; ".join(each) for reason, each in texts.items()}

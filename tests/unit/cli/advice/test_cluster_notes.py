@@ -2,8 +2,6 @@
 
 import json
 
-import pytest
-
 from ....fakes.installation import placed
 from ..in_cluster import api, moved, safe
 from ..leader import Leader
@@ -20,23 +18,6 @@ def test_explain_names_a_granted_secret_that_no_pod_requests(safe, api):
     placed(api.cluster, moved("careful"))
     assert safe("put", "shop/second", "--for", "shop/default", stdin=b"1").error == ""
     assert "no pod of shop/default requests shop/second" in safe("explain", "shop/default").error
-
-
-@pytest.mark.parametrize(
-    ("command", "turns_it_off"),
-    [
-        (("put", "shop/db", "--generate", "--rotate-every", "30d"), True),
-        (("apply", "-f", "-"), True),
-        (("patch", "shop/db", "--generate", "--rotate-every", "20d"), False),
-        (("put", "shop/db", "--generate", "--rotate-every", "30d", "--canary"), False),
-    ],
-)
-def test_a_write_says_that_it_turns_off_the_canary_of_rotations(safe, command, turns_it_off):
-    assert safe("put", "shop/db", "--generate", "--rotate-every", "30d", "--canary").code == 0
-    done = safe(*command, stdin=b"secrets: {shop/db: {value: {generate: 'bytes:32'}, rotate-every: 30d}}")
-    assert done.code == 0, done.error
-    assert ("turns off the canary for the rotations of shop/db" in done.error) == turns_it_off
-    assert ("through a canary" in safe("get", "shop/db").text) != turns_it_off
 
 
 def test_a_patch_turns_on_the_canary_of_rotations(safe, server):

@@ -1,21 +1,9 @@
-"""What `safe` and a SafeSecret say before a takeover, a rotation or a revocation ends a login."""
+"""What `safe` says before a takeover or a rotation ends the login of a Kubernetes Secret."""
 
 import json
-import os
-import pty
-import subprocess
-import sys
 import time
 
 import pytest
-
-from raftsafe.cli.commands.seal import manifest
-from raftsafe.client.connection import Connection
-from raftsafe.control.controller.safesecrets.secrets import SecretReconciler
-from raftsafe.control.controller.store import Store
-from raftsafe.kube.api import Api
-from raftsafe.kube.endpoint import in_cluster
-from raftsafe.model.attributes import KEPT
 
 from ....fakes.cluster import Refusal
 from ....fakes.installation import placed
@@ -27,8 +15,6 @@ pytestmark = pytest.mark.slow
 
 NAME, APPLIER = "shop/first", "shop/applier"
 SCHEDULE = ("--rotate-every", "30d", "--overlap", "1h")
-INVENTED = f"warning: {NAME} has no field user, only password, username; "
-LONE = f"warning: only the applier {APPLIER} is granted {NAME}, but "
 
 
 def settings(user_key="username"):
@@ -67,92 +53,6 @@ WRITES = {
     "put": lambda run, key: run("put", NAME, *settings(key)),
     "apply": lambda run, key: run("apply", "-f", "-", stdin=declared(key)),
 }
-PREVIEWS = {
-    option: lambda run, key, option=option: run("apply", "-f", "-", option, stdin=declared(key))
-    for option in ("--dry-run", "--dry-run=client")
-}
-
-
-@pytest.mark.parametrize("write", (WRITES | PREVIEWS).values(), ids=WRITES | PREVIEWS)
-def test_invented_field_is_the_first_thing_that_a_command_says(run, write):
-    said = write(run, "user")
-    assert said.startswith(INVENTED) and f"safe patch {NAME} --field user\n" in said
-
-
-@pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
-def test_existing_fields_and_new_secrets_cause_no_such_warning(run, write):
-    assert "has no field" not in write(run, "username") + run("put", "shop/new", *settings("user"))
-
-
-def test_invented_field_is_named_if_the_applier_is_set_separately(run):
-    assert "note: pin is a new field" in run("patch", NAME, *SCHEDULE, "--generate", "pin=[a-z]{20}")
-    run("patch", NAME, "--remove", "pin", "--applier", APPLIER)
-    assert INVENTED in run("patch", NAME, "--generate", "user=[a-z]{20}", *SCHEDULE)
-
-
-def test_suggested_command_undoes_two_wrong_keys_without_advice_to_delete_the_secret(run):
-    said = run("patch", NAME, *settings("user"), "--generate", "pin=[a-z]{20}")
-    _, _, suggested = said.partition("note: user, pin are new fields; if they are mistyped: safe ")
-    assert suggested
-    said = run(*suggested.splitlines()[0].split())
-    assert "pods keep" not in said and "safe delete" not in said
-
-
-REMOVALS = {
-    "patch": ("patch", NAME, "--remove", "user", "--remove", "username"),
-    "put": ("put", NAME, "--field", "password"),
-}
-
-
-@pytest.mark.parametrize("removal", REMOVALS.values(), ids=REMOVALS)
-def test_pods_are_said_to_keep_only_fields_that_were_released(run, removal):
-    run("patch", NAME, *settings("user"))
-    assert "note: pods keep username until" in run(*removal, stdin=b"c")
-
-
-def test_script_with_a_terminal_is_warned_and_not_asked(run, safe, server):
-    keyboard, terminal = pty.openpty()
-    command = [sys.executable, "-m", "raftsafe.cli", "patch", NAME, *settings("user")]
-    env = safe.env | {"PYTHONPATH": os.pathsep.join(sys.path)}
-    done = subprocess.run(command, env=env, stdin=terminal, stdout=terminal, stderr=terminal, timeout=60, check=False)
-    shown = os.read(keyboard, 1 << 16).decode()
-    os.close(keyboard)
-    os.close(terminal)
-    assert INVENTED in shown
-    assert (done.returncode, server.node.store.get(NAME).version) == (0, 2)
-
-
-def test_safesecret_gets_an_event_for_each(run, api, server, tls, tmp_path):
-    resource = manifest(NAME, {}, (APPLIER,), KEPT, "Delete")
-    resource["spec"] |= {
-        "generate": {"user": "[a-z]{20}", "password": "[a-z]{20}"},
-        "overlap": "1h",
-        "applier": APPLIER,
-    }
-    api.cluster.put("raftsafe.io", "safesecrets", resource)
-    (tmp_path / "token").write_text("good-token")
-    with Store(Connection((server.url,), tmp_path / "ca.pem", tmp_path / "token"), server.url, 30) as store:
-        SecretReconciler(Api(in_cluster(*api.account("raftsafe/safe-control"))), store).reconcile(NAME)
-    said = {event["reason"]: f"warning: {event['message']}" for event in api.cluster.list("", "events", "shop")}
-    assert said["InventedField"].startswith(INVENTED) and said["OnlyApplierGranted"].startswith(LONE)
-
-
-def test_command_that_leaves_only_the_applier_warns(run):
-    run("patch", NAME, *settings())
-    run("rotate", NAME, "--force")
-    run("grant", NAME, "shop/worker")
-    assert LONE not in run("revoke", NAME, "shop/worker")
-    lone = declared(**{"for": [APPLIER]})
-    assert LONE in run("apply", "-f", "-", "--dry-run", stdin=lone)
-    assert LONE in run("apply", "-f", "-", stdin=lone) and LONE not in run("apply", "-f", "-", stdin=lone)
-    run("grant", NAME, "shop/web")
-    assert LONE + "its schedule still runs" in run("revoke", NAME, "shop/web")
-    run("patch", NAME, "--rotate-every", "never")
-    run("grant", NAME, "shop/web")
-    assert LONE + "the applier still resets the login" in run("revoke", NAME, "shop/web")
-    run("rotate", NAME)
-    run("grant", NAME, "shop/web")
-    assert LONE + "a change is in progress" in run("revoke", NAME, "shop/web")
 
 
 def cron_job(name, secret):
@@ -191,8 +91,3 @@ def test_lookup_of_those_users_outlasts_a_slow_cluster(run, api, monkeypatch):
     placed(api.cluster, cron_job("report", "first"))
     monkeypatch.setattr(api.cluster, "list", slow)
     assert "is still used by CronJob shop/report" in run("patch", NAME, *settings())
-
-
-def test_lookup_without_a_kubeconfig_is_reported(run, server, make_safe):
-    run("patch", NAME, *settings())
-    assert "not reached through a kubeconfig" in make_safe(server.url)("rotate", NAME, "--now").error

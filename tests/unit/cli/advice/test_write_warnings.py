@@ -1,6 +1,5 @@
-"""What `safe` says about a write that reaches no application, because of a mistyped name or an ignored input."""
+"""What `safe` says about a write that reaches no application, because of a mistyped name or an unread input."""
 
-import functools
 import json
 
 import pytest
@@ -40,25 +39,6 @@ def patch(safe, fields, *options):
     return warnings(safe("patch", NAME, "--from-env-file", "-", *options, stdin=fields.replace(" ", "\n").encode()))
 
 
-@pytest.mark.parametrize("env", ["db:API_KEY", "db:*"])
-@pytest.mark.parametrize("command", ["put", "patch"])
-def test_near_miss_is_named_even_if_the_write_then_fails(safe, keyed, command, env):
-    keyed(env)
-    done = safe(command, NAME, "--field", "APIKEY", "--if-version", "9", stdin=b"new")
-    assert done.code != 0 and "the field APIKEY of payments/db; did you mean API_KEY?" in done.error.splitlines()[0]
-
-
-def test_only_the_unread_field_of_a_write_is_named(safe, keyed):
-    keyed("db:API_KEY")
-    keyed("db:USER")
-    assert patch(safe, "API_KEY=new USER=bob") == []
-    unread = "warning: no running pod reads the field NOTE of payments/db: pods read API_KEY, USER"
-    assert patch(safe, "API_KEY=new NOTE=next") == [unread]
-    put = functools.partial(safe, "put", NAME, "--from-env-file", "-")
-    assert warnings(put(stdin=b"API_KEY=newer\nUSER=bob\nNOTE=next\n")) == []
-    assert warnings(put(stdin=b"API_KEY=newer\nUSER=bob\nNOTE=longer\n")) == [unread]
-
-
 def test_history_keeps_the_key_after_a_change_of_an_unread_field(safe, keyed):
     patch(safe, "NOTE=next")
     keyed("db:API_KEY", version=3)
@@ -86,26 +66,6 @@ def test_status_lists_unread_fields_apart_from_workloads():
     assert describe_skipped([paused, field])[0] == f"did not try it: {paused.description}"
 
 
-def test_new_field_is_untried_in_a_pod_that_gets_all(safe, keyed):
-    keyed("db:*")
-    keyed("db:*")
-    assert patch(safe, "REGION=eu") == []
-    assert patch(safe, "NOTE=other", "--canary") == []
-    assert safe("rollout", "promote", NAME).code == 0
-    (warning,) = patch(safe, "ZONE=a", "--canary")
-    assert "ZONE of payments/db, so the canary does not try it: a pod that gets all fields is assumed" in warning
-
-
-def test_dry_run_warns_like_the_real_one(safe, keyed, tmp_path):
-    keyed("db:API_KEY")
-    fields = {"API_KEY": "old", "APIKEY": "new", "USER": "app", "NOTE": "text"}
-    (tmp_path / "db.json").write_text(json.dumps({"secrets": {NAME: {"fields": fields}}}))
-    for options in (["--dry-run"], []):
-        (warning,) = warnings(safe("apply", "-f", str(tmp_path / "db.json"), *options))
-        assert "the field APIKEY of payments/db; did you mean API_KEY?" in warning
-    assert warnings(safe("apply", "-f", str(tmp_path / "db.json"))) == []
-
-
 @pytest.mark.parametrize(
     ("fields", "may_go", "expected"),
     [
@@ -126,21 +86,40 @@ def test_history_keeps_the_values_that_a_change_left_in_use(safe, keyed, fields,
 
 
 @pytest.mark.parametrize(
-    ("line", "warns"),
+    "line",
     [
-        ("printf key | safe put a/b --generate", True),
-        ("(sleep 3; printf key) | safe put a/b --generate --field key", True),
-        ("printf key >input; safe put a/b --generate <input", True),
-        ("safe put a/b --generate </dev/null", False),
-        ("true | safe put a/b --generate", False),
-        ("printf app | safe put a/b --field user --generate key=bytes:32", False),
-        ("printf A=b | safe put a/b --from-env-file /dev/stdin --generate key=bytes:32", False),
+        "printf key | safe put a/b --generate",
+        "(sleep 0.5; printf key) | safe put a/b --generate --field key",
+        "printf key >input; safe put a/b --generate <input",
+        "printf key | safe seal a/b --generate",
     ],
 )
-def test_generate_warns_of_input_that_it_ignores(safe, line, warns, pytestconfig):
+def test_generate_refuses_input_that_it_would_ignore(safe, server, line, pytestconfig, tmp_path):
     safe.env["PYTHONPATH"] = str(pytestconfig.rootpath)
-    done = shell(safe, line)
-    assert done.returncode == 0 and (b"warning: standard input is ignored" in done.stderr) is warns
+    done = shell(safe, line.replace("input", f"{tmp_path}/input"))
+    assert (done.returncode, done.stdout) == (2, b"")
+    assert b"standard input has data" in done.stderr
+    assert server.node.store.get("a/b") is None
+
+
+@pytest.mark.parametrize(
+    ("line", "versions"),
+    [
+        ("safe put a/b --generate </dev/null", 1),
+        ("true | safe put a/b --generate", 1),
+        ("mkfifo input; safe put a/b --generate 0<>input", 1),
+        ("printf app | safe put a/b --field user --generate key=bytes:32", 1),
+        ("printf A=b | safe put a/b --from-env-file /dev/stdin --generate key=bytes:32", 1),
+        ("printf 'a/b\\na/b\\n' | while read -r name; do safe put $name --generate; done", 2),
+        ("printf 'a/b\\na/b\\n' >input; while read -r name; do safe put $name --generate; done <input", 2),
+        ("echo 'safe put a/b --generate\\nexit' | bash", 1),
+    ],
+)
+def test_generate_works_in_jobs_and_loops(safe, server, line, versions, pytestconfig, tmp_path):
+    safe.env["PYTHONPATH"] = str(pytestconfig.rootpath)
+    done = shell(safe, line.replace("input", f"{tmp_path}/input"))
+    assert (done.returncode, done.stderr) == (0, b"")
+    assert server.node.store.get("a/b").version == versions
 
 
 @pytest.mark.parametrize(

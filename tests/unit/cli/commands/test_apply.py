@@ -46,7 +46,7 @@ def test_several_files_are_applied_as_one_change(safe, server, tmp_path):
     one.write_text("secrets: {a/b: {value: x}}")
     two.write_text('{"secrets": {"a/c": {"value": "y"}}}')
     again = safe("apply", "-f", "-", "-f", str(one), stdin=b"secrets: {a/b: {value: earlier}}")
-    assert "the last declaration is used" in again.error and server.node.store.get("a/b").version == 1
+    assert (again.code, len(server.node.store)) == (2, 0) and "a/b is declared twice" in again.error
     assert safe("apply", "-f", str(one), "-f", str(two)).code == 0
     assert server.node.value("a/b") == {"value": b"x"} and server.node.value("a/c") == {"value": b"y"}
 
@@ -91,7 +91,7 @@ def test_apply_imports_kubernetes_secrets(safe, server):
     both = {"apiVersion": "v1", "kind": "List", "items": [declare("b", user="me", empty=""), token]}
     result = safe("apply", "-f", "-", stdin=json.dumps(both).encode())
     assert result.code == 0 and server.node.value("a/b") == {"user": b"me", "empty": b""}, result.error
-    assert "a/t is skipped" in result.error and "safe grant a/b" in result.error and "hunter2" not in result.error
+    assert "a/t is skipped" in result.error and "hunter2" not in result.error
     assert safe("apply", "-f", "-", stdin=json.dumps(token).encode()).code == 0 and len(server.node.store) == 1
 
 

@@ -145,15 +145,26 @@ def test_restore_does_not_offer_to_replace_a_secret_of_the_store(safe, saved, tm
     assert "--replace restores the other one too" in safe("backup", "restore", file, "--dry-run").text
 
 
-def test_restore_says_which_recovery_key_protects_later_backups(safe, saved, tmp_path):
+def test_restore_names_the_recovery_key_only_if_it_takes_it(safe, saved, tmp_path, monkeypatch):
     restore = ("backup", "restore", str(tmp_path / "backup"))
     (key_id,) = json.loads(saved[1].split(b"\n")[1])["key_for_recovery"]
+    assert safe(*restore).error == ""
+    monkeypatch.setattr("raftsafe.node.api.recovery_key.check_removal", lambda _: None)  # as in a node of 0.11.0
     safe("purge", "raftsafe/recovery-key", "--yes")
     assert "the store has no recovery key" in safe(*restore, "--secret", "a/b").error
     for options in (("--dry-run",), ("--json",)):
         warning = safe(*restore, *options).error
         assert f"the backup's recovery key {key_id}" in warning and "safe backup keygen FILE --replace" in warning
-    assert f"this store's recovery key {key_id}" in safe(*restore).error
+
+
+def test_restore_does_not_bring_a_replaced_recovery_key_back(safe, server, saved, tmp_path, monkeypatch):
+    name = "raftsafe/recovery-key"
+    safe("backup", "keygen", str(tmp_path / "newer.key"), "--replace")
+    monkeypatch.setattr("raftsafe.node.api.recovery_key.check_removal", lambda _: None)  # as in a node of 0.11.0
+    safe("delete", name)
+    done = safe("backup", "restore", str(tmp_path / "backup"), "--secret", name)
+    assert done.code == 1 and "may be older" in done.error
+    assert server.node.store.get(name).deleted
 
 
 @pytest.mark.slow

@@ -234,16 +234,6 @@ def test_status_does_not_blame_the_grants_while_the_only_pod_is_recreated(safe, 
     assert "restarting Deployment payments/api" in status.error
 
 
-@pytest.mark.parametrize("wait", [(), ("--canary",), ("--applier", "payments/api", "--allow-suspicious")])
-@pytest.mark.parametrize("removal", [("put", "--from-env-file", "-"), ("patch", "--remove", "token")])
-def test_removal_that_waits_is_not_reported_as_done(safe, leader, removal, wait):
-    safe("put", "payments/db", "--for", "payments/api", "--from-json", "-", stdin=b'{"token": "a", "password": "b"}')
-    result = safe(*removal, "payments/db", *wait, stdin=b"password=new")
-    assert result.code == 0
-    assert ("pods keep token until" in result.error and "safe delete payments/db" in result.error) == bool(wait)
-    assert not wait or "was removed" not in result.error
-
-
 @pytest.fixture
 def startup_canary(safe, server, leader):
     """Version 2 of payments/db is in a canary, and its only pod can try a version only by being replaced."""

@@ -48,11 +48,6 @@ def test_oversized_value_is_refused(safe, server):
     assert len(server.node.store) == 0
 
 
-def test_a_new_secret_without_grants_says_what_comes_next(safe):
-    assert "safe grant a/b" in safe("put", "a/b", stdin=b"1").error
-    assert safe("put", "a/b", stdin=b"2").error == ""
-
-
 @pytest.mark.parametrize(
     "args",
     [
@@ -172,7 +167,7 @@ def test_later_file_wins_for_a_repeated_field(safe, server, tmp_path):
     (tmp_path / "base").write_text("A=1\nB=1")
     envs = ("--from-env-file", str(tmp_path / "base"), "--from-env-file", "-")
     result = safe("put", "a/b", *envs, stdin=b"B=2")
-    assert "replaces 1 of the fields" in result.error and server.node.value("a/b") == {"A": b"1", "B": b"2"}
+    assert result.code == 0 and server.node.value("a/b") == {"A": b"1", "B": b"2"}
 
 
 def test_patch_reports_that_a_file_becomes_a_directory(safe, server):

@@ -38,7 +38,7 @@ def test_a_rotation_at_the_limit_says_that_it_removed_older_versions(safe, serve
     safe("put", "lab/db", stdin=b"one")
     safe("quota", "set", "lab", "--bytes", str(server.node.store.usage["lab"].bytes))
     rotated = safe("put", "lab/db", stdin=b"two")
-    assert rotated.code == 0 and "older versions of lab/db were removed" in rotated.error
+    assert rotated.code == 0 and "lab/db: its older versions were removed" in rotated.error
 
 
 def test_an_apply_in_batches_rotates_near_the_limit_and_says_what_it_removed(safe, server):
@@ -49,7 +49,7 @@ def test_an_apply_in_batches_rotates_near_the_limit_and_says_what_it_removed(saf
     safe("quota", "set", "lab", "--bytes", str(server.node.store.usage["lab"].bytes * 11 // 10))
     rotated = safe("apply", "-f", "-", stdin=declared("y"))
     assert rotated.code == 0 and "were removed, because the namespace is at its quota" in rotated.error
-    assert "older versions of lab/s255 were removed" in safe("rollback", "lab/s255").error
+    assert "lab/s255: its older versions were removed" in safe("rollback", "lab/s255").error
 
 
 def test_apply_checks_all_batches_against_the_limit_first(safe, server):

@@ -33,7 +33,7 @@ KINDS = {
 
 def store(safe, grants):
     declared = {name: {"value": "x", "for": [grant]} for name, grant in grants.items()}
-    assert safe("apply", "-f", "-", stdin=json.dumps({"secrets": declared}).encode()).code == 0
+    assert safe("apply", "-f", "-", "--allow-suspicious", stdin=json.dumps({"secrets": declared}).encode()).code == 0
 
 
 def add_idle(api, plural, secret, **metadata):
@@ -51,7 +51,7 @@ def test_only_what_nothing_holds_or_asks_for_is_listed(safe, api, server):
     add_idle(api, "replicasets", "old", name="earlier", ownerReferences=[{"kind": "Deployment", "name": "a"}])
     server.node.sidecars.add("api-1", {"shop/held": 1})
     safe("delete", "shop/gone")
-    assert safe("put", "shop/login", "--generate", "--applier", "shop/applier").code == 0
+    assert safe("put", "shop/login", "--generate", "--overlap", "1h", "--applier", "shop/applier").code == 0
     assert safe("list", "--unused", "-o", "name").text.split() == ["shop/old", "shop/spare"]
     page = json.loads(safe("list", "--unused", "--limit", "1", "--json").text)
     assert page["next"] == "shop/old"
@@ -146,34 +146,13 @@ def test_a_deletion_names_the_pods_that_lose_the_secret(safe, server, command):
     assert safe("get", "payments/db", "--reveal").code == 1
 
 
-@pytest.mark.parametrize("command", ["delete", "purge --yes"])
-def test_a_deletion_names_the_workloads_that_have_no_pod(safe, api, command):
-    store(safe, {"shop/db": "shop/web", "shop/tasks": "shop/web", "shop/spare": "shop/web"})
-    add_idle(api, "cronjobs", "db")
-    add_idle(api, "deployments", "db")
-    add_custom(api, "example.com/v1", "tasks")
-    done = safe(*command.split(), "shop/db", "shop/tasks", "shop/spare")
-    assert done.error.splitlines() == [
-        "warning: 2 workloads ask for shop/db: CronJob shop/a, Deployment shop/a",
-        "warning: 1 workload asks for shop/tasks: tasks shop/a",
-    ]
-
-
-def test_a_deletion_succeeds_although_the_workloads_cannot_be_listed(safe, api):
-    store(safe, {"shop/db": "shop/web"})
-    api.broken_paths = {"/apis/batch/v1/cronjobs"}
-    done = safe("delete", "shop/db")
-    assert done.code == 0
-    assert "it is unknown which workloads ask for shop/db" in done.error
-
-
 def test_a_purge_names_all_uses_before_its_question(safe, api, server):
-    store(safe, {"payments/db": "payments/api", RECOVERY_KEY: "shop/web"})
+    store(safe, {"payments/db": "payments/api"})
     server.node.sidecars.add("api-1", {"payments/db": 1})
     add_idle(api, "cronjobs", "payments/db")
     keyboard, terminal = pty.openpty()
     os.write(keyboard, b"n\n")
-    command = [sys.executable, "-m", "raftsafe.cli", "purge", "payments/db", RECOVERY_KEY]
+    command = [sys.executable, "-m", "raftsafe.cli", "purge", "payments/db"]
     done = subprocess.run(
         command, stdin=terminal, env=safe.env, capture_output=True, text=True, timeout=60, check=False
     )
@@ -182,7 +161,6 @@ def test_a_purge_names_all_uses_before_its_question(safe, api, server):
     before, _ = done.stderr.split("Permanently remove")
     assert "payments/api-1" in before
     assert "CronJob shop/a" in before
-    assert "no backup can be saved" in before
     assert safe("get", "payments/db").code == 0
 
 
@@ -190,7 +168,17 @@ def test_a_purge_names_all_uses_before_its_question(safe, api, server):
 def test_the_secrets_of_the_store_are_in_use(safe, name):
     store(safe, {name: "shop/web", "raftsafe/other": "shop/web"})
     assert safe("list", "--unused", "-o", "name").text == "raftsafe/other\n"
-    assert safe("delete", name).error.startswith(f"warning: {name} is the store's")
+
+
+@pytest.mark.parametrize("command", ["delete", "purge --yes", "rollback", "put"])
+def test_the_recovery_key_is_neither_lost_nor_taken_back(safe, server, tmp_path, command):
+    assert safe("backup", "keygen", str(tmp_path / "stolen")).code == 0
+    assert safe("backup", "keygen", str(tmp_path / "new"), "--replace").code == 0
+    before = server.node.store.get(RECOVERY_KEY)
+    done = safe(*command.split(), RECOVERY_KEY, stdin=b"not a key")
+    assert done.code == 1
+    assert "safe backup keygen FILE --replace" in done.error
+    assert server.node.store.get(RECOVERY_KEY) == before
 
 
 def test_safe_dev_has_no_workloads_also_if_its_ca_is_kept_elsewhere(server, make_safe, tmp_path):

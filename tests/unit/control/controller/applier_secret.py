@@ -17,7 +17,13 @@ def reconciler(api, store, server):
 
 
 def declare(api, **spec):
-    spec = {"generate": {"password": "bytes:32"}, "applier": APPLIER, "grants": [APPLIER], **spec}
+    spec = {
+        "generate": {"password": "bytes:32"},
+        "applier": APPLIER,
+        "grants": [APPLIER],
+        "allowSuspicious": True,
+        **spec,
+    }
     api.cluster.put(*KEY[:2], {**(api.cluster.read(*KEY) or RESOURCE), "spec": spec})
 
 

@@ -100,7 +100,7 @@ async def test_damaged_backup_is_rejected_after_the_upload_ends(api: Any) -> Non
 async def test_backup_requires_a_recovery_key(api: Any) -> None:
     status, answer = await transfer(api, "GET", "/v1/backup")
     assert status == 409 and "safe backup keygen" in json.loads(answer)["hint"]
-    await api.call("PUT", f"/v1/secrets/{RECOVERY_KEY}", encoded(b"not a key"))
+    await api.call("PUT", f"/v1/secrets/{RECOVERY_KEY}", encoded(b"not a key") | {"allow_suspicious": True})
     status, answer = await transfer(api, "GET", "/v1/backup")
     assert status == 409 and "does not contain a recovery key" in json.loads(answer)["detail"]
 

@@ -86,7 +86,9 @@ async def test_repeat_of_the_removal_on_trial_changes_nothing(api: Any) -> None:
 async def test_settings_and_grants_outlast_the_undo(api: Any, settings: Any) -> None:
     await try_field(api, "password")
     await advance(api, "payments/api-0")
-    assert (await api.call("PATCH", PATH, settings)).json["in_progress"]["canary"] == "continued"
+    assert (await api.call("PATCH", PATH, settings | {"allow_suspicious": True})).json["in_progress"][
+        "canary"
+    ] == "continued"
     assert (await api.call("POST", f"{PATH}/grants", {"add": ["payments/web"]})).status == 200
     await undo(api)
     shown = (await api.call("GET", PATH)).json
@@ -98,7 +100,7 @@ async def test_applier_that_needs_a_new_version_outlasts_the_undo(api: Any) -> N
     await api.call("PUT", PATH, {"fields": USER, **RECIPE})
     await api.call("PUT", PATH, {"fields": USER, **RECIPE, "canary": True})
     await advance(api, "payments/api-0")
-    answer = (await api.call("PATCH", PATH, {"applier": "payments/applier"})).json
+    answer = (await api.call("PATCH", PATH, {"applier": "payments/applier", "allow_suspicious": True})).json
     assert answer["version"] > 3 and answer["in_progress"]["canary"] == "continued"
     await undo(api)
     assert (await api.call("GET", PATH)).json["applier"] == "payments/applier"

@@ -181,8 +181,8 @@ async def test_restore_names_the_recovery_key_of_later_backups(api, other, has_o
     [
         ({}, None, 0, 0),
         ({"rotate_every": "30d"}, None, 1, 0),
-        ({"applier": "shop/applier"}, None, 0, 1),
-        ({"rotate_every": "30d", "applier": "shop/applier"}, {}, 1, 1),
+        ({"applier": "shop/applier", "allow_suspicious": True}, None, 0, 1),
+        ({"rotate_every": "30d", "applier": "shop/applier", "allow_suspicious": True}, {}, 1, 1),
     ],
 )
 async def test_every_restore_of_another_stores_backup_names_what_both_would_change(

@@ -7,7 +7,7 @@ ownership.py      decides what the deletion of a SafeSecret does; hooks.py finds
 always_canary.py decides whether a spec's values get a canary
 edits.py          tells a new spec from the other events of the watch
 drift.py          describes the changes that a SafeSecret reverts
-write_events.py   turns a write's warnings into Events; spec_events.py warns once of a risky spec
+spec_events.py    warns once of a spec that grants the secret only to other namespaces
 canary_events.py  records the progress of canaries, also on the workloads that canary_workloads.py finds
 
 After a restore of etcd, a secret whose SafeSecret was created since the snapshot stays in the store.

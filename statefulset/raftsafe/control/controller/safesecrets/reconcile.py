@@ -16,13 +16,12 @@ import json
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from datetime import datetime
 from typing import Any, Final
 
 from msgspec import UNSET, structs
 
 from raftsafe.client import accounts, appliers, attributes, rotations
-from raftsafe.client.advice import input_notes, note, setting_notes
+from raftsafe.client.advice import write_notes
 from raftsafe.control.controller.safesecrets import always_canary, hooks, ownership
 from raftsafe.model import durations, patterns
 from raftsafe.model.api.answers import Secret, Version
@@ -285,6 +284,7 @@ def declared_secret(resource: Resource) -> Declared:
         grants=None if spec.get("grants") is None else tuple(dict.fromkeys(spec["grants"])),
         canary=bool(spec.get("canary")),
         pause=bool(spec.get("pause")),
+        allow_suspicious=bool(spec.get("allowSuspicious")),
         **declared.given(),
     )
 
@@ -357,7 +357,7 @@ def stored_status(
     message = f"version {version} is in the store" + (
         ", without a canary: no pod tested it first" if is_untried else ""
     )
-    message += "".join(f"; warning: {warning}" for warning in (*warnings(resource, now).values(), *gaps))
+    message += "".join(f"; warning: {warning}" for warning in (*warnings(resource).values(), *gaps))
     status = with_ready_condition(resource, True, STORED, message, now)
     return status | {TRIED_GENERATION: 0} if TRIED_GENERATION in status else status
 
@@ -374,13 +374,10 @@ def with_refusal(resource: Resource, status: Mapping[str, Any], refusal: str, no
     return stored_status(resource, status["version"], now) if reason == REFUSED else dict(status)
 
 
-def warnings(resource: Resource, now: str) -> dict[str, str]:
+def warnings(resource: Resource) -> dict[str, str]:
     """Returns the warnings about a spec that the store has accepted, by the reason of their Event."""
     declared = attributes.from_spec(_resolved_spec(resource))
-    now_ms = round(datetime.fromisoformat(now).timestamp() * 1000)
-    conflicts = setting_notes.about_conflicts(name_of(resource), declared, None, now_ms)
-    notes = [*input_notes.about_patterns(declared.patterns), *conflicts]
-    return note.by_reason(notes) | hooks.warnings(resource)
+    return write_notes.by_reason(write_notes.about_patterns(declared.patterns)) | hooks.warnings(resource)
 
 
 def with_rotation(resource: Resource, status: Mapping[str, Any], stored: Secret | None) -> dict[str, Any]:

@@ -8,10 +8,11 @@ The secret's history *marks* each version that did not pass its canary, or that 
 import logging
 import textwrap
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Any, Final
 
-from raftsafe.client.advice.write import Write
+from raftsafe.client import appliers
+from raftsafe.client.advice import write_notes
 from raftsafe.client.errors import UNAVAILABLE, ClientError, Tolerating
 from raftsafe.client.rollouts import census
 from raftsafe.client.rollouts.gather_census import PodLookup
@@ -20,13 +21,11 @@ from raftsafe.control.controller.safesecrets import (
     always_canary,
     applier_condition,
     drift,
-    hooks,
     ownership,
     reconcile,
     spec_events,
     stalled,
     trial,
-    write_events,
 )
 from raftsafe.control.controller.safesecrets.canary_events import untried_event
 from raftsafe.control.controller.safesecrets.reconcile import (
@@ -53,6 +52,7 @@ from raftsafe.kube.pod_summary import pick
 from raftsafe.model import shell
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Canary, CanaryVerdict, Secret, Version
+from raftsafe.model.api.answers_changes import AppliedSecret
 from raftsafe.model.errors import LEVEL_TOO_LOW
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.documents import MutableDocument
@@ -92,7 +92,6 @@ class SecretReconciler:
         self._now = now
         # Asks the API server about the pods that the store's nodes cannot account for.
         self._pods = PodLookup(api.items, namespace)
-        self._write_events = write_events.WriteEvents(api, store, namespace)
         # For each running canary: what its warnings depend on, and the warnings. Finding them asks every store node.
         self._gaps: dict[str, tuple[object, list[str]]] = {}
 
@@ -175,20 +174,16 @@ class SecretReconciler:
         """Write the spec to the store, and record the status and an Event for each warning."""
         name = body.name
         self._store.check_patterns(body)
-        write = Write(name, body, stored, body.patterns, is_safesecret=True)
-        self._warn_of_write(resource, self._write_events.before(write))
         answer = self._store.send(routes.APPLY, body=requests.Apply(secrets=(body,))).secrets[0]
         if reverted := drift.event_message(resource, stored, has_new_version=answer.result == "updated"):
             self._warn(resource["metadata"], "Reverted", reverted)
-        self._warn_of_write(resource, self._write_events.after(write, answer, self._now()))
+        self._warn_of_write(resource, body, answer)
         status = reconcile.applied_status(resource, answer.version, self._now(), stored)
         # A crash before this is written loses the note, and so only keeps the secret.
         if answer.result == "created" and not ownership.has_written(resource):
             status[ownership.CREATED_SECRET] = True
         self._write_status(resource, status)
         log.info("%s is at version %d in the store", name, answer.version)
-        self._warn_of_write(resource, hooks.warnings(resource))
-        self._warn_of_write(resource, self._write_events.about_pods(write, answer))
 
     def _delete_if_unused(self, resource: MutableDocument, stored: Secret) -> bool:
         """Delete the secret, or let the resource go without it. Return False while its users may be leaving too."""
@@ -205,9 +200,13 @@ class SecretReconciler:
         self._set_finalizer(resource, is_wanted=False)
         return True
 
-    def _warn_of_write(self, resource: MutableDocument, messages: Mapping[str, str]) -> None:
-        for reason in sorted(messages.keys() - write_events.expected(resource)):
-            self._warn(resource["metadata"], reason, messages[reason])
+    def _warn_of_write(self, resource: MutableDocument, body: requests.Declared, answer: AppliedSecret) -> None:
+        notes = [*write_notes.about_expiry(body, pod_status.ms(self._now())), *write_notes.about_answer(answer)]
+        if answer.in_progress:
+            risks = appliers.describe_risks(answer.name, answer.in_progress)
+            notes += (write_notes.Note("LoginsAtRisk", risk) for risk in risks)
+        for reason, text in sorted((write_notes.by_reason(notes) | reconcile.warnings(resource)).items()):
+            self._warn(resource["metadata"], reason, text)
 
     def _set_finalizer(self, resource: MutableDocument, *, is_wanted: bool) -> None:
         """Add or remove our finalizer, unless the resource has changed since it was read."""
@@ -376,7 +375,7 @@ class SecretReconciler:
         status = stalled.updated(status, is_final=is_undone)
         status = spec_events.with_notes(resource, status)
         # The Events go first: once the status is written, nothing shows that they are missing.
-        for reason, text in spec_events.warnings(resource, stored).items():
+        for reason, text in spec_events.warnings(resource).items():
             self._warn(resource["metadata"], reason, text)
         if message := applier_condition.warning(resource["status"], status):
             self._warn(resource["metadata"], applier_condition.TYPE, message)

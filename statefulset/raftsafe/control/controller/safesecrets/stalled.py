@@ -13,7 +13,6 @@ Helm fails early on Stalled from 4.1.1.
 from collections.abc import Mapping
 from typing import Any
 
-from raftsafe.client.advice.write import unsealed_size
 from raftsafe.client.errors import ClientError
 from raftsafe.control.controller.safesecrets import reconcile
 from raftsafe.control.controller.safesecrets.reconcile import STALLED, Resource
@@ -36,7 +35,7 @@ def is_final_refusal(resource: Resource, error: ClientError, *, waits_for_applie
     if error.code == "too_large":
         # A full quota has this code too, and the same deployment may be about to free some of it.
         sealed = spec.get("sealed") or {}
-        return sum(map(unsealed_size, sealed.values())) > names.MAX_SECRET_BYTES
+        return sum(map(_unsealed_size, sealed.values())) > names.MAX_SECRET_BYTES
     if not error.request_id:
         return False  # something other than the store has responded, such as a proxy
     if error.subcode:
@@ -44,3 +43,10 @@ def is_final_refusal(resource: Resource, error: ClientError, *, waits_for_applie
     if waits_for_applier and spec.get("notBefore"):
         return False  # after `safe rotate --now`, a value for later is invalid until the applier has confirmed
     return error.code == "invalid"
+
+
+def _unsealed_size(sealed: str) -> int:
+    """Return the size of a sealed value, which needs no key: after the dot, four characters encode three bytes."""
+    _, _, encoded = sealed.partition(".")
+    sealed_bytes = len(encoded.rstrip("=")) * 3 // 4
+    return sealed_bytes - (4 + 32 + 16)  # sealing adds the key's ID, the encapsulated key and the tag

@@ -65,7 +65,9 @@ def scene(api, store):
 
 def test_only_the_grants_to_a_deleted_namespace_are_revoked(scene, server):
     scene.put("preview/shared", "preview/*", "shop/web", "*/monitor")
-    scene.put("shop/db", "preview/applier", "preview-2/web", "shop/web", applier="preview/applier")
+    scene.put(
+        "shop/db", "preview/applier", "preview-2/web", "shop/web", applier="preview/applier", allow_suspicious=True
+    )
     scene.put("shop/old", "preview/web")
     scene.store.send(routes.DELETE_SECRET, "shop/old")
     scene.cluster.delete(PREVIEW)

@@ -138,7 +138,7 @@ class Shop:
         self.store, self.node, self.control = store, server.node, control
         for name in SECRETS:
             self.write("PUT", name, grants=["shop/*"], generate={"password": "bytes:16"}, overlap="1h")
-            self.write("PATCH", name, applier="shop/applier")
+            self.write("PATCH", name, applier="shop/applier", allow_suspicious=True)
         self.write("PUT", OTHER, grants=["shop/*"], fields={"value": "b25l"})
         self.web, self.started = Workload(api, server, kind), {}
         self.start(0, 1)

@@ -53,7 +53,7 @@ def test_login_is_known_to_have_ended_after_its_version_has_left_the_history(sho
 
 
 def test_login_that_is_not_generated_counts_as_ended_once_it_cannot_be_compared(shop):
-    shop.write("PATCH", OTHER, applier="shop/applier")
+    shop.write("PATCH", OTHER, applier="shop/applier", allow_suspicious=True)
     shop.write("PATCH", SECRET, fields={"host": "ZGI="}, canary=True)
     shop.write("POST", f"{SECRET}/rotate", force=True)
     for number in range(11):

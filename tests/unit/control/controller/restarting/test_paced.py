@@ -51,7 +51,7 @@ def test_version_that_waits_for_its_applier_restarts_only_the_applier(api, serve
     web, applier = Workload(api, server), Workload(api, server, name="applier", account="applier")
     control = start_control()
     for version, value in enumerate(("dHdv", "YWJj"), 2):
-        put(value, applier="shop/applier")
+        put(value, applier="shop/applier", allow_suspicious=True)
         before = applier.restarted
         for number in range(2):
             applier.report(number, version, started=version - 1)
@@ -62,7 +62,7 @@ def test_version_that_waits_for_its_applier_restarts_only_the_applier(api, serve
 
 def test_wait_for_an_applier_does_not_block_the_restart_for_another_secret(api, server, start_control, put):
     web = Workload(api, server)
-    put("dHdv", applier="shop/applier")
+    put("dHdv", applier="shop/applier", allow_suspicious=True)
     server.node.sidecars.all.clear()
     report = Report(notify=RESTART_DUE, started={"shop/other": 1})
     server.node.sidecars.add("web-0", {SECRET: 1, "shop/other": 2}, namespace="shop", report=report)

@@ -118,16 +118,6 @@ def test_false_turns_it_off_and_delivers_at_once(deploy, server):
     assert not record.attributes.always_canary
 
 
-def reasons_of_events(api):
-    return {event["reason"] for event in api.cluster.list("", "events", "shop")}
-
-
-def test_removing_canary_is_no_warning_while_the_secret_requires_one(deploy, api):
-    deploy(b"one", canary=True)
-    deploy(b"one")
-    assert "CanaryRemoved" not in reasons_of_events(api)
-
-
 def test_older_controller_is_refused(deploy, server, monkeypatch):
     monkeypatch.setattr(always_canary, "has_canary", lambda spec, *_: bool(spec.get("canary")))
     assert deploy(b"wrong") == "Conflict"

@@ -59,7 +59,7 @@ def team(api, server, store):
 
 
 def test_account_without_a_namespace_is_in_that_of_the_safesecret(team):
-    team.deploy(generate=GENERATE, grants=["web", "shop/web", "*", "bank/api"], applier="web")
+    team.deploy(generate=GENERATE, grants=["web", "shop/web", "*", "bank/api"], applier="web", overlap="1h")
     record = team.node.store.get(NAME)
     assert set(record.grants) == {"shop/web", "shop/*", "bank/api"}
     assert record.attributes.applier == "shop/web"
@@ -80,18 +80,6 @@ def test_grants_only_to_other_namespaces_get_one_warning(team):
         assert "GrantedElsewhere" not in team.take_events()
         team.deploy(generate=GENERATE, grants=["staging/*"])
         assert "GrantedElsewhere" in team.take_events()
-
-
-def test_spec_that_loses_its_pause_or_canary_gets_one_warning(team):
-    sealed = team.sealed(pw=b"one")
-    team.deploy(sealed=sealed, canary=True, pause=True)
-    assert team.take_events().keys() <= {"CanaryUntried"}
-    team.deploy(sealed=sealed, canary=True)
-    assert "--pause" in team.take_events()["PauseRemoved"]
-    team.deploy(sealed=sealed)
-    assert set(team.take_events()) == {"CanaryRemoved"}
-    team.reconcile()
-    assert team.take_events() == {}
 
 
 @pytest.mark.parametrize("mistake", ["another name", "no such time", "too large", "undone"])

@@ -124,7 +124,7 @@ def test_secret_is_deleted_only_if_its_workloads_go_too(git, found, goes_too):
 
 @pytest.mark.slow
 def test_secret_with_an_applier_is_kept(git):
-    git.apply(applier="applier", grants=["applier"])
+    git.apply(applier="applier", allowSuspicious=True, grants=["applier"])
     assert not git.remove()
 
 

@@ -1,19 +1,13 @@
-"""Decides from a namespace's objects which workloads miss a write, and which grants reach none. Pure."""
+"""Finds the workloads that still use a Kubernetes Secret. Pure."""
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Final
 
-from raftsafe.client.advice.near_misses import near_miss
-from raftsafe.client.advice.note import Note
 from raftsafe.kube import pod_status, secret_references
 from raftsafe.kube.secret_references import dig
 from raftsafe.model.kube.documents import Document
 from raftsafe.model.kube.workload import template_path, workload_of
 from raftsafe.sidecar.wire import names
-from raftsafe.terminal import output
-
-_MAX_NAMED: Final = 10
 
 
 @dataclass(frozen=True)
@@ -25,7 +19,7 @@ class _Run:
     secrets: set[str]
 
 
-def secret_users(objects: Iterable[tuple[str, Document]]) -> dict[str, set[str]]:
+def find(objects: Iterable[tuple[str, Document]]) -> dict[str, set[str]]:
     """Return the workloads that still need each Kubernetes Secret, by its full name. `objects` have their kinds.
 
     If a CronJob is not among them, the pod of its latest run stands for it, even after that has ended.
@@ -104,48 +98,3 @@ def _replaced_secrets(template: Document) -> list[str]:
         return []
     listed: str = annotations.get("raftsafe.io/replace-secrets", "")
     return listed.replace(",", " ").split()
-
-
-def about_secret_users(name: str, users: Collection[str], *, has_applier: bool) -> Iterator[Note]:
-    """Name the workloads that miss the changes of a secret, because they use the Kubernetes Secret."""
-    harm = "changes in the store do not reach it"
-    remedy = f"move them to the store as `safe doctor -n {name.partition('/')[0]}` describes"
-    if has_applier:
-        harm = "a rotation ends that login"
-        remedy = f"{remedy}; the database itself may keep it"
-    if users:
-        text = f"the Kubernetes Secret {name} is still used by {output.few(sorted(users), _MAX_NAMED)}, and {harm}"
-        yield Note("SecretStillUsed", f"{text}; {remedy}")
-
-
-def about_accounts(
-    name: str, grants: Iterable[str], accounts: Mapping[str, Collection[str]], *, are_all: bool = True
-) -> Iterator[Note]:
-    """Warn of the grants to service accounts that do not exist. `accounts` has the names in each known namespace.
-
-    `are_all` is False if only the accounts of pods are known. An unused account may then exist, so a grant gets a
-    warning only if it resembles a known one.
-    """
-    for grant in grants:
-        namespace, _, account = grant.partition("/")
-        if namespace not in accounts or account == "*" or account in accounts[namespace]:
-            continue
-        meant = near_miss(account, accounts[namespace]) or _with_one_typo(account, accounts[namespace])
-        if meant or are_all:
-            why = "which does not exist" if are_all else "as which no pod runs"
-            advice = f"did you mean {namespace}/{meant}?" if meant else "unless it is created later, check its name"
-            yield Note("UnknownServiceAccount", f"{name} is granted to the service account {grant}, {why}; {advice}")
-
-
-def _with_one_typo(typed: str, known: Iterable[str]) -> str:
-    """Return a name from which `typed` differs in one letter or by a swap. `near_miss` misses short names."""
-    for name in sorted(known):
-        if len(name) != len(typed):
-            continue
-        differences = [right + wrong for right, wrong in zip(name, typed, strict=True) if right != wrong]
-        is_one_letter = len(differences) == 1
-        is_swap = len(differences) == 2 and sorted(name) == sorted(typed)
-        # Names such as web1 and web2 are meant to differ.
-        if (is_one_letter or is_swap) and differences[0].isalpha():
-            return name
-    return ""
