@@ -10,7 +10,7 @@ usage/          finds unused secrets, and the pods that lose a deleted one
 audit/          verifies the chains of audit logs
 doctor/         diagnoses a store and its workloads; exposure/ tells from audit logs who had a value
 group.py        lists the commands; run.py turns a result or an error into an exit code
-parsing.py      keeps arguments out of errors; habits.py accepts the style of kubectl
+parsing.py      keeps arguments out of errors; option_forms.py translates what click cannot parse
 options.py      defines shared options, and creates the client; arguments.py has the shared parameter types
 following.py    ends a write with the verdict of its canary
 printing.py     prints tables and errors; effects.py reports what a write did; history_columns.py words a history
