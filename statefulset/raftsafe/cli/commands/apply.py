@@ -64,7 +64,7 @@ MAX_NAMES_SHOWN = 10
     help="Run every check and show what would change, without changing anything. --dry-run=client skips the "
     "store's checks.",
 )
-@click.option("--dry-run-client", is_flag=True, hidden=True)  # --dry-run=client, see habits.py
+@click.option("--dry-run-client", is_flag=True, hidden=True)  # --dry-run=client, see option_forms.py
 @click.option(
     "-n", "--namespace", type=arguments.NAMESPACE, help="The namespace for Kubernetes Secrets that specify none."
 )
