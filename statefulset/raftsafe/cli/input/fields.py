@@ -81,7 +81,7 @@ source_options = options.combine(
         help="Generate a random value: 32 letters and digits, for each --field if there is one. With a pattern such as "
         "'pin=[0-9]{20}', key=bytes:32 or key=base64:32, add that field. Repeatable.",
     ),
-    click.option("--generate-default", is_flag=True, hidden=True),  # --generate alone, see habits.py
+    click.option("--generate-default", is_flag=True, hidden=True),  # --generate alone, see option_forms.py
     click.option("--show-generated", is_flag=True, help="Print each generated value as FIELD=VALUE."),
     click.option("--allow-empty", is_flag=True, help="Accept an empty value."),
 )
