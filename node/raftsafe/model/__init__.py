@@ -6,5 +6,6 @@ basic.py     declares the value types and their limits; attributes.py declares a
 errors.py    defines the errors; levels.py names the storage levels
 patterns.py  generates values; durations.py, quantity.py and quota.py parse what users write
 blank.py     describes the fields that an input left empty; suspicious.py recognizes values that are never meant
+kept.py      decides what a put keeps of the secret that it replaces
 shell.py     quotes the commands that messages suggest
 """

@@ -35,7 +35,7 @@ class Canaries(Commands):
             self._end(name, "resumed" if granted else "no_reader")
 
     def _granted(self, name):
-        return {pod for pod in self.files if model.reaches(self.state[name].grants, pod)}
+        return {pod for pod in self.files if model.is_wanted(name, pod) and model.reaches(self.state[name].grants, pod)}
 
     def _can_advance(self, name):
         secret = self.state[name]

@@ -113,7 +113,8 @@ def pods(world, state, before, withheld, former):
 
 
 def _due(state, pod):
-    return {name: fields for name, one in state.items() if (fields := model.delivered(one, pod, now()))}
+    wanted = {name: one for name, one in state.items() if model.is_wanted(name, pod)}
+    return {name: fields for name, one in wanted.items() if (fields := model.delivered(one, pod, now()))}
 
 
 def audit(world, name, old, new, since):

@@ -174,7 +174,8 @@ class Commands:
         said = self.change(name, words, written, dict(fields), named=not canary)
         if said and canary:
             tried = bool(self.state[name].trial)
-            require(("no canary:" not in said) == tried, "result", f"it does not say who gets it: {said}")
+            is_skipped = "--canary" in words and not tried
+            require(("no canary:" in said) == is_skipped, "result", f"it does not say who gets it: {said}")
             self.seen["canary " + ("begun" if tried else "untried")] += 1
 
     def canary(self, name, **options):

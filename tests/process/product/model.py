@@ -96,6 +96,11 @@ def reaches(grants, pod):
     return bool({f"{namespace}/{account}", f"{namespace}/*", f"*/{account}", "*/*"} & grants)
 
 
+def is_wanted(name, pod):
+    """The pods name no secret, so they get only those of their own namespace."""
+    return name.split("/")[0] == pod.split("/")[0]
+
+
 def is_open(window, now):
     return (window[0] is None or window[0] <= now) and (window[1] is None or now < window[1])
 

@@ -5,6 +5,8 @@ import json
 
 import pytest
 
+from raftsafe.model.levels import Level
+
 from ..node.api.rig import ADMIN
 
 NAME = "shop/db"
@@ -145,6 +147,7 @@ def test_rollback_after_an_undo_fails(run, refused):
 # Imports
 
 
+@pytest.mark.level(Level.ALWAYS_CANARY)  # also in a store that can still be rolled back
 @pytest.mark.parametrize("patches", [1, 12])
 def test_repeated_import_does_not_bring_a_replaced_password_back(run, refused, server, patches):
     run("apply -f -", manifest("revoked"))

@@ -209,3 +209,11 @@ def test_generated_value_returns_with_its_safesecret_or_its_field(git, canary, _
     assert "key" not in git.node.value(NAME)
     git.deploy(b"one", canary=canary, **spec)
     assert git.value("key") == key
+
+
+@at_both_levels
+def test_value_for_later_leaves_pods_the_present_one(git, _level):
+    git.deploy(b"present", grants=["web"])
+    before = git.node.store.get(NAME)
+    assert git.deploy(b"later", grants=["web"], notBefore="2098-01-01") == "False"
+    assert git.node.store.get(NAME) is before
