@@ -75,7 +75,7 @@ def test_undone_canary_names_who_undid_it_once(notes, safe):
 
 
 def test_advice_for_an_applier_without_overlap_keeps_the_written_password(notes, safe, server):
-    notes("patch", "--applier", "payments/applier", "--allow-suspicious")
+    notes("patch", "--applier", "payments/applier", "--overlap", "never", "--allow-suspicious")
     notes("put", "--field", "key", stdin=b"chosen")
     stalled = replace(server.node.store.get(NAME), grants=("payments/*",), applying=Applying(1, 1, 1, "unhealthy"))
     assert "may need the fields of an overlap" in appliers.describe_wait(views.secret(stalled, None))

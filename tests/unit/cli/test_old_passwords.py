@@ -73,9 +73,11 @@ def test_restore_warns_even_if_the_password_has_left_the_history(do, tmp_path, r
 
 @pytest.mark.parametrize(
     ("line", "warns"),
-    [("put NAME --field password --overlap never --allow-suspicious", True), ("patch NAME --field host", False)],
+    [("put NAME --field password", True), ("patch NAME --field host", False)],
 )
 def test_undo_warns_if_the_canary_had_replaced_the_password(do, line, warns):
+    do("patch NAME --overlap never --allow-suspicious")
+    do("rotate NAME --force")
     do(f"{line} --canary", b"new")
     assert (WARNING in do("rollout undo NAME")) == warns
 

@@ -113,7 +113,7 @@ def test_validity_window_can_be_set_and_changed(safe, server):
 
 
 def test_a_generated_value_is_shown_only_if_asked_for(safe, server):
-    result = safe("put", "a/b", "--generate", "pw=[A-Z]{40}", "--generate", "pin=[0-9]{4}", stdin=b"unread")
+    result = safe("put", "a/b", "--generate", "pw=[A-Z]{40}", "--generate", "pin=[0-9]{4}")
     value = server.node.value("a/b")
     assert result.code == 0 and value["pw"].isalpha() and len(value["pw"]) == 40
     assert value["pw"] not in result.out + result.err and "pin has less than 64 bits" in result.error
