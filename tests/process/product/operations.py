@@ -72,7 +72,7 @@ class Operations(Canaries):
             require(
                 not secret.trial or secret.deleted or name in said, "result", f"nothing says that {name} is on trial"
             )
-        for name in self.spare.listed():
+        for name in self.spare.listed().keys() - {KEY}:  # the store refuses to lose that
             self.spare.api.change("POST", f"/v1/secrets/{name}/purge")
         found = self._restore(self.spare, file, ["--recovery-key", self.key])
         require(not found["skipped"], "backup", f"a restore into an empty store skips {found['skipped']}")
