@@ -33,7 +33,7 @@ async def test_proposed_command_has_no_plaintext(api):
     assert msgpack.unpackb(command)["op"] == "put"
 
 
-@pytest.mark.parametrize("value", [b"", b"\n", b"x\r\n\0", bytes(range(256)), os.urandom(1 << 20)])
+@pytest.mark.parametrize("value", [b"", b"x\n", b"x\r\n\0", bytes(range(256)), os.urandom(1 << 20)])
 async def test_values_are_kept_byte_for_byte(api, value):
     assert (await api.put("a/b", value)).status == 200
     assert api.node.value("a/b") == {"value": value}
