@@ -1,5 +1,6 @@
 """Which values are never meant, and which only look so."""
 
+import itertools
 import time
 
 import pytest
@@ -38,7 +39,9 @@ def found(value, field="value"):
     return find_mistake(field, value if isinstance(value, bytes) else value.encode())
 
 
-@pytest.mark.parametrize(("cause", "value"), [(cause, value) for cause in MISTAKES for value in MISTAKES[cause]])
+@pytest.mark.parametrize(
+    ("cause", "value"), [(cause, value) for cause in MISTAKES for value in MISTAKES[cause]], ids=itertools.count()
+)
 def test_mistake_is_named(cause, value):
     assert cause in found(value).cause
 

@@ -30,7 +30,7 @@ from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import Written
 from raftsafe.model.attributes import NONE, Attributes
-from raftsafe.model.errors import EMPTY_VALUE, Rejected
+from raftsafe.model.errors import EMPTY_VALUE, UNKNOWN_KEY, Rejected
 from raftsafe.model.grants import uncovered
 from raftsafe.sidecar.wire import names
 from raftsafe.terminal import output
@@ -44,13 +44,22 @@ MAX_NAMES_SHOWN = 5
 """The number of workloads that one message names."""
 
 
-def _read_if_visible(client: Client, name: str) -> tuple[Secret | None, bool]:
-    """Return the stored secret if there is one, and whether the user may know that. Raises ClientError."""
-    with Tolerating("forbidden"):
-        with Tolerating("not_found"):
-            return answers.read_before_change(client, name), True
-        return None, True
-    return None, False
+def _read_if_visible(client: Client, name: str) -> Secret | None:
+    """Return the stored secret, if there is one and the user may see it. Raises ClientError."""
+    with Tolerating("forbidden", "not_found"):
+        return answers.read_before_change(client, name)
+    return None
+
+
+def _send_put(client: Client, name: str, sources: Sources, body: requests.Put) -> Written:
+    """Send a put. A node of 0.11.0 does not know `keep_fields`, so the fields are then compared here."""
+    try:
+        return client.send(routes.PUT_SECRET, name, body)
+    except ClientError as error:
+        if not (body.keep_fields and error.subcode == UNKNOWN_KEY):
+            raise
+    _require_fields_kept(_read_if_visible(client, name), sources)
+    return client.send(routes.PUT_SECRET, name, replace(body, keep_fields=False))
 
 
 def _require_fields_kept(stored: Secret | None, sources: Sources) -> None:
@@ -169,20 +178,18 @@ def put(
     client = click.get_current_context().with_resource(options.client(timeout))
     read_once = functools.cache(functools.partial(_read_if_visible, client, name))
     if grants:
-        _require_grants_kept(name, read_once()[0], grants)
+        _require_grants_kept(name, read_once(), grants)
     given = Sources(**sources)
     is_whole = bool(given.from_envs or given.from_jsons or given.from_dirs)
     if not is_whole and sys.stdin and sys.stdin.isatty():  # refuse before the prompt, where the user can still stop
-        _require_fields_kept(read_once()[0], given)
+        _require_fields_kept(read_once(), given)
     values = FieldValues(given, in_store=attributes.rotates(change))
-    stored, is_visible = (None, True) if is_whole else read_once()
-    _require_fields_kept(stored, given)
     body = requests.Put(
         fields=values.data,
         grants=tuple(dict.fromkeys(grants)) or None,
         if_version=if_version,
         keep_window=keep_window,
-        keep_fields=not is_visible,  # then only the store can tell
+        keep_fields=not is_whole,
         canary=canary,
         pause=pause,
         no_canary=no_canary,
@@ -191,7 +198,7 @@ def put(
         **attributes.with_patterns(change, values.patterns, canary).given(),
     )
     old_store.refuse_for_patterns(client, body.patterns.values())
-    answer = allowing.send(lambda put: client.send(routes.PUT_SECRET, name, put), body, _allowed(sources))
+    answer = allowing.send(functools.partial(_send_put, client, name, given), body, _allowed(sources))
     times.note_resolved(name)
     write_report.after(client, body, answer, values.given_patterns)
     with following.then_follow(client, [answer]):
@@ -309,7 +316,7 @@ def _read_for_patch(client: Client, name: str, *, in_store: bool, is_checked: bo
     """Return the secret, or None if unknown. Raises ClientError."""
     if in_store:  # the request replaces all patterns, so the others must be known
         return answers.read_before_change(client, name)
-    return _read_if_visible(client, name)[0] if is_checked else None
+    return _read_if_visible(client, name) if is_checked else None
 
 
 def _require_generated_field(name: str, stored: Secret, change: Attributes) -> None:
