@@ -73,7 +73,7 @@ def test_amended_pod_keeps_its_other_json_keys(node):
 @pytest.mark.parametrize(
     ("line", "target", "body"),
     [
-        ("put a/b", "/v1/secrets/a/b", {"fields": {"value": "dg=="}}),
+        ("put a/b", "/v1/secrets/a/b", {"fields": {"value": "dg=="}, "keep_fields": True}),
         ("patch a/b --expires never", "/v1/secrets/a/b", {"expires_ms": None}),
         ("purge a/b --yes", "/v1/secrets/a/b/purge", None),
         ("get a/b", "/v1/secrets/a/b", None),
@@ -81,8 +81,8 @@ def test_amended_pod_keeps_its_other_json_keys(node):
     ],
 )
 def test_request_omits_default_values(node, line, target, body):
-    # A put looks for the fields that it would remove, and a purge for what uses the secret.
-    read_first = [("/v1/secrets/a/b", None)] if line.startswith(("put", "purge")) else []
+    # A purge looks for what uses the secret.
+    read_first = [("/v1/secrets/a/b", None)] if line.startswith("purge") else []
     answer = SECRET | WRITTEN | {"fields": []} if line.startswith("put") else WRITTEN
     assert node(line, answer, stdin=b"v")[1] == [*read_first, (target, body)]
 

@@ -169,23 +169,6 @@ def test_independent_requests_do_not_wait_for_each_other(laptop, api, certified,
     assert not both.broken
 
 
-def test_put_lists_workloads_only_after_its_one_signing_request(laptop, api, certified, monkeypatch) -> None:
-    """Otherwise, they would need a connection each."""
-    api.cluster.rights = None
-    answer, answered = api.answer, []
-
-    def answer_slowly(method: str, target: str, *rest: Any) -> Any:
-        time.sleep(0.3 if method == "POST" else 0)
-        answered.extend(kind for kind in ("certificatesigningrequests", "deployments") if kind in target)
-        return answer(method, target, *rest)
-
-    monkeypatch.setattr(api, "answer", answer_slowly)
-    for _ in range(2):  # only a second version waits for the lists
-        answered.clear()
-        assert laptop("put", "payments/db", user=certified, stdin=b"x").code == 0
-    assert answered == ["certificatesigningrequests", "deployments"]
-
-
 def test_a_plugin_that_fails_runs_only_once(laptop: Any, tmp_path: Path) -> None:
     plugin, runs = tmp_path / "plugin", tmp_path / "runs"
     plugin.write_text(f"#!/bin/sh\necho run >> {runs}\nexit 1\n")

@@ -64,7 +64,8 @@ def parse(data: bytes) -> list[tuple[str, bytes]]:
             name, value = _field(binding, previous, values)
         except _LineError as error:
             errors[_line_number(binding)] = error
-            name, value = binding.key or "", ""  # a reference to this line is no further mistake
+            name = binding.key or ""
+            value = ""  # a reference to this line is no further mistake
         values[name] = value
         previous = binding.value or ""
         size += len(value)

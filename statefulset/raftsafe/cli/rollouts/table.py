@@ -110,11 +110,12 @@ def _describe_failed_check(pod: Standing) -> str:
 
 def _needs_row(pod: Standing, is_canary_running: bool) -> bool:
     """Return whether there is anything to report about the pod."""
+    is_done = pod.well and not is_canary_running  # its node may not have applied the verdict yet
     return bool(
         pod.reason
         or pod.detail
         or pod.held
-        or _describe_canary_health(pod)
+        or (_describe_canary_health(pod) and not is_done)
         or _describe_startup_version(pod, is_canary_running)
         or _describe_failed_check(pod)
     )

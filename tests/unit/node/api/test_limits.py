@@ -150,7 +150,7 @@ async def test_many_identities_of_one_team_leave_room_for_another(api, crowd, mo
         asyncio.create_task(api.call("GET", "/v1/secrets?namespace=lab", token=caller.format(n))) for n in range(7)
     ]
     assert [each.status for each in await first(3, asked)] == [429] * 3
-    assert (await api.call("PUT", "/v1/secrets/shop/db", {"fields": {"value": ""}}, "alice")).status == 200
+    assert (await api.call("PUT", "/v1/secrets/shop/db", {"fields": {"value": "eA=="}}, "alice")).status == 200
     answer.set()
     assert sum(each.status == 200 for each in await asyncio.gather(*asked)) == 4
     assert not api.server._limits._requests_by_team and not api.server._limits._bytes_by_team
