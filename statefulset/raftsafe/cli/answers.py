@@ -30,7 +30,7 @@ def note_canary_skipped(names: str) -> None:
 def show(answer: Struct, as_json: bool, text: str, **more: object) -> None:
     """Print a response in the requested format: JSON with the keys of `more` added, its name for `-o name`, or `text`.
 
-    With `text` or the name, it also reports how a change affected a canary or a rotation in progress.
+    With `text` or the name, it also reports what a change has discarded or put at risk.
     """
     if as_json:
         output.say_json(to_json(answer) | more)

@@ -1,7 +1,6 @@
-"""Reports what a command did to a secret's canary or rotation in progress, and to its schedule."""
+"""Reports the effects of a change that its author may have to act on: a discarded version, or logins at risk."""
 
 from collections.abc import Iterator
-from typing import Final
 
 from raftsafe.client import appliers
 from raftsafe.model.api.answers_changes import (
@@ -14,27 +13,9 @@ from raftsafe.model.api.answers_changes import (
 )
 from raftsafe.terminal import output
 
-_CANARY_MESSAGES: Final = {
-    "continued": "the canary of {name} continues",
-    "cancelled": "the canary of {name} is cancelled, and version {version} is discarded",
-    "paused": "the canary of {name} is paused until the secret is undeleted",
-}
-_ROTATION_MESSAGES: Final = {
-    "continued": "the rotation of {name} continues",
-    "cancelled": "the rotation of {name} is cancelled{discarded}",
-    "paused": "the rotation of {name} is paused",
-}
-_CLEANUP_MESSAGES: Final = {
-    "continued": "the overlap after an earlier change of {name} continues",
-    "cancelled": "the overlap after an earlier change of {name} is superseded by this change",
-    "paused": "the overlap after an earlier change of {name} is paused",
-}
-_DISCARDED: Final = {"next": ", and its new value is discarded", "canary": ", and its new value is discarded"}
-"""The clause to add to the message, by the step in which a rotation was cancelled."""
-
 
 def note(answer: Change | AppliedSecret) -> None:
-    """Print to standard error how a change affected a canary or rotation, and whether a rotation is due soon."""
+    """Print to standard error what a change has discarded or put at risk, and whether a rotation is due soon."""
     for line in _describe_progress(answer.name, answer.in_progress) if answer.in_progress else ():
         output.note(f"note: {line}")
     if isinstance(answer, Change) and answer.applier:
@@ -64,18 +45,10 @@ def warn_of_old_passwords(answer: Written) -> None:
 
 
 def _describe_progress(name: str, report: InProgress) -> Iterator[str]:
-    """Describe how a change affected the canary, the wait for the applier, and the rotation that were in progress.
-
-    The outcome `finished` has no message here, because the command that causes it reports it.
-    """
-    if report.canary in _CANARY_MESSAGES:
-        line = _CANARY_MESSAGES[report.canary].format(name=name, version=report.discarded_version)
-        others = f"; pods outside the canary get version {report.settled_version}"
-        yield line + others if report.settled_version else line
-    messages = _CLEANUP_MESSAGES if report.is_cleanup or report.discarded_step == "cleanup" else _ROTATION_MESSAGES
-    if report.rotation in messages:
-        yield messages[report.rotation].format(name=name, discarded=_DISCARDED.get(report.discarded_step, ""))
-    if report.discarded_version and report.canary != "cancelled":
+    """Describe the version that a change has discarded, and its wait for the applier."""
+    if report.canary == "cancelled":
+        yield f"the canary of {name} is cancelled, and version {report.discarded_version} is discarded"
+    elif report.discarded_version:
         yield f"version {report.discarded_version} of {name} is discarded, because it is outside its validity window"
     if report.applier == "waiting":
         is_live = not (report.replaces_unknown_logins or report.outside_window)

@@ -300,18 +300,6 @@ def test_cause_follows_the_grants_before_the_leader_has_recorded_it(do, server):
     assert do("get", "--json")["applying"]["cause"] == ""
 
 
-def test_rotate_says_to_follow_only_a_rotation_that_is_still_in_progress(do):
-    do("rotate", "--now")
-    assert "follow the rotation" not in do("rotate", "--force")
-    assert "follow the rotation" in do("rotate")
-    assert "follow the rotation" in do("rotate", "--force")
-
-
-def test_rotate_without_overlap_leaves_nothing_to_follow(do):
-    do("put", "--generate", "password=[a-z]{20}", "--overlap", "never", "--applier", "never")
-    assert "follow the rotation" not in do("rotate")
-
-
 @pytest.mark.parametrize("is_waiting", [True, False])
 def test_doctor_suggests_a_rollback_for_an_unhealthy_application_but_not_for_an_applier(is_waiting):
     def unhealthy(account):
@@ -380,26 +368,3 @@ def test_rotate_now_discards_a_waiting_version_that_is_not_valid_yet(do):
 def test_rotate_force_warns_that_pods_lose_a_secret_that_is_not_valid_yet(do):
     do("put", *ROTATING, "--not-before", "2d")
     assert "outside its validity window, so pods lose" in do("rotate", "--force")
-
-
-@pytest.mark.parametrize(
-    ("command", "fate"),
-    [
-        (("grant", "payments/api"), "continues"),
-        (("delete",), "is paused"),
-        (("put", *ROTATING), "is superseded"),
-        (("rollback",), "is superseded"),
-    ],
-)
-def test_overlap_after_a_put_is_not_called_a_rotation(do, command, fate):
-    do("put", *ROTATING)
-    said = do(*command)
-    assert f"the overlap after an earlier change of {NAME} {fate}" in said
-    assert "the rotation of" not in said and "three versions" not in said
-
-
-def test_apply_does_not_call_the_overlap_after_a_put_a_rotation(do, safe):
-    do("put", *ROTATING)
-    declared = {"secrets": {NAME: {"fields": {"password": {"generate": "[a-z]{20}"}}, "overlap": "2h"}}}
-    said = safe("apply", "-f", "-", stdin=json.dumps(declared).encode()).error
-    assert f"the overlap after an earlier change of {NAME} continues" in said

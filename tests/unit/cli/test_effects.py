@@ -28,18 +28,14 @@ def notes(safe, server):
     return run
 
 
-def test_commands_during_a_canary_say_what_became_of_it(notes):
+def test_only_a_command_that_cancels_a_canary_mentions_it(notes):
     notes("put", *ROTATING, "--canary")
-    assert "the canary of payments/db continues; pods outside the canary get version 3" in notes("rotate", "--now")
+    assert notes("rotate", "--now") == ""
     assert "is cancelled, and version 4 is discarded" in notes("put", "--field", "key", stdin=b"for all")
 
 
-def test_commands_during_a_rotation_say_what_became_of_it(notes):
-    notes("rotate")
-    assert "the rotation of payments/db continues" in notes("grant", "payments/api")
-    assert "the rotation of payments/db is paused" in notes("delete")
-    assert "the rotation of payments/db continues" in notes("undelete")
-    assert "is cancelled, and its new value is discarded" in notes("rollback")
+def test_commands_during_a_rotation_print_no_note(notes):
+    assert notes("rotate") == notes("grant", "payments/api") == ""
 
 
 def test_apply_says_that_it_cancels_a_canary(notes, safe):
@@ -55,9 +51,9 @@ def test_rollback_warns_that_it_brings_back_a_replaced_key(notes):
     assert "brings back" not in notes("rollback")
 
 
-def test_rollback_says_what_became_of_the_rotation_settings(notes):
+def test_rollback_says_that_it_ends_the_rotation(notes):
     notes("put", "--from-env-file", "-", stdin=b"value=mistake")
-    assert "rotation settings of that version apply again" in notes("rollback")
+    assert "no longer generates" not in notes("rollback")
     assert "no longer generates or rotates" in notes("rollback")
 
 

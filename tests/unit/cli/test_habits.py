@@ -84,12 +84,6 @@ def test_list_for_a_wildcard_shows_secrets_of_any_matching_workload(two):
     assert "a/b" in two("list", "--for", "a/*").text and "c/d" not in two("list", "--for", "a/*").text
 
 
-def test_relative_time_is_printed_as_an_absolute_time(two):
-    """3m are minutes."""
-    said = two("patch", "a/b", "--expires", "3m").error
-    assert "a/b is valid until 20" in said and said.strip().endswith("Z")
-
-
 def test_revealed_json_says_that_it_is_base64(two):
     assert json.loads(two("get", "a/b", "--reveal", "--json").text)["encoding"] == "base64"
 

@@ -62,9 +62,6 @@ def test_every_command_in_a_message_exists():
     assert len(found) > 25
 
 
-YAML = "printf 'secrets: {a/n: {value: x}}' | safe apply -f -"
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("typed", "then"),
@@ -73,12 +70,9 @@ YAML = "printf 'secrets: {a/n: {value: x}}' | safe apply -f -"
         ("safe delete a/b; safe delete a/b", "get a/b"),
         ("safe delete a/b; safe get a/b", "get a/b"),
         ("safe delete a/b; safe explain a/x a/b", "get a/b --reveal"),
-        ("printf 2 | safe put a/n", "explain a/x a/n"),
-        ("printf 2 | safe patch a/b --field vlaue", "get a/b --reveal --field value"),
         ("safe grant a/b 'a/*'; safe revoke a/b a/x", "list"),
         ("safe revoke a/b a/x; safe explain a/x a/b", "get a/b"),
         ("safe revoke a/b a/none", "get a/b"),
-        (YAML, "explain a/x a/n"),
         ("safe seal < /dev/null", "get a/b"),
         ("printf x | safe seal a/b --sealing-key /dev/null", "get a/b"),
         ("safe put a/b --nothing", "get a/b"),

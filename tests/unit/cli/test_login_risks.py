@@ -78,7 +78,7 @@ def test_only_the_pod_that_is_not_known_to_reload_is_named(safe, server, cluster
     cluster.add("forgotten", notify="")
     assert "reload it: payments/forgotten-9;" in safe("patch", NAME, "--rotate-every", "30d").error and alerts(server)
     cluster.status = 500
-    assert "it is unknown which logins" in safe("patch", NAME, "--rotate-every", "30d").error and alerts(server)
+    assert safe("patch", NAME, "--rotate-every", "30d").code == 0 and alerts(server)
     assert "a rotation of" not in safe("patch", NAME, "--applier", "never").error and not alerts(server)
 
 

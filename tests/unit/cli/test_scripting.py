@@ -45,7 +45,7 @@ def test_each_command_prints_only_names(three):
         ("undelete a/b c/d -o name", "a/b c/d"),
         ("purge a/b c/d --yes -o name", "a/b c/d"),
     ]:
-        done = three(*typed.split(), stdin=b"secrets: {e/f: {value: x}}")
+        done = three(*typed.split(), stdin=b"secrets: {e/f: {value: x}}" if "apply" in typed else b"")
         assert (done.code, done.text.splitlines()) == (0, printed.split()), (typed, done.error)
 
 
@@ -111,12 +111,12 @@ def test_the_kind_before_names_is_not_a_name(three, server, typed):
 
 
 def test_a_range_includes_both_of_its_dates(safe, server):
-    done = safe("put", "a/b", "--not-before", "2099-01-31", "--expires", "2099-01-31", stdin=b"1")
-    assert "valid from 2099-01-31T00:00:00Z" in done.error and "valid until 2099-01-31T23:59:59Z" in done.error
+    safe("put", "a/b", "--not-before", "2099-01-31", "--expires", "2099-01-31", stdin=b"1")
     safe("apply", "-f", "-", stdin=b"secrets: {c/d: {value: x, not-before: 2099-01-31, expires: 2099-01-31}}")
     assert [server.node.store.get(name).attributes.window for name in ("a/b", "c/d")] == [(START, END)] * 2
     assert attributes.from_spec({"notBefore": "2099-01-31", "expires": "2099-01-31"}).window == (START, END)
-    assert "until 9999-12-31T23:59:59Z" in safe("patch", "a/b", "--expires", "9999-12-31").error
+    safe("patch", "a/b", "--expires", "9999-12-31")
+    assert "until 9999-12-31T23:59:59Z" in safe("get", "a/b").text
 
 
 def test_an_audit_range_includes_both_of_its_dates():
@@ -137,7 +137,7 @@ def test_an_audit_range_includes_both_of_its_dates():
     ],
 )
 def test_generate_needs_no_pattern(safe, server, typed, lengths):
-    assert safe("put", *typed.split(), stdin=b"unread").code == 0
+    assert safe("put", *typed.split()).code == 0
     value = server.node.value("a/b")
     assert {field: len(data) for field, data in value.items()} == lengths
     assert all(data.isalnum() for data in value.values()) and len(set(value.values())) == len(value)

@@ -23,6 +23,4 @@ def warn_of_logins(client: Client, name: str) -> None:
     if secret.risks:
         for risk in login_risks.describe(name, secret.risks):
             output.note(f"warning: {risk}")
-        if secret.risks.error:
-            output.note(f"warning: it is unknown which logins a rotation of {name} breaks: {secret.risks.error}")
     cluster_notes.warn_of_secret_users(client, name)

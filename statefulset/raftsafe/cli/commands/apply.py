@@ -25,10 +25,8 @@ from raftsafe.cli import (
     stored_secrets,
 )
 from raftsafe.cli.advice import write_report
-from raftsafe.cli.previews import PERHAPS_UPDATED, FieldChange
 from raftsafe.client import old_store
 from raftsafe.client.advice import write_notes
-from raftsafe.client.advice.write_notes import has_added_canary
 from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import ClientError
 from raftsafe.model.api.answers import Secret
@@ -62,7 +60,7 @@ MAX_NAMES_SHOWN = 10
     "--dry-run",
     is_flag=True,
     help="Run every check and show what would change, without changing anything. --dry-run=client skips the "
-    "store's checks.",
+    "store's checks. Without the role raftsafe-revealer, a value of the same length is shown as perhaps changed.",
 )
 @click.option("--dry-run-client", is_flag=True, hidden=True)  # --dry-run=client, see option_forms.py
 @click.option(
@@ -238,11 +236,8 @@ def _note_canaries(
     with_canary = {secret.name for secret in secrets if secret.canary}
     skipped = []
     started = []
-    added = []
     for name, result, entry in results:
-        if is_dry_run and entry is not None and has_added_canary(entry):
-            added.append(name)
-        elif name not in with_canary:
+        if name not in with_canary:
             continue
         if entry is not None and (entry.undone or entry.nothing_to_try):
             continue
@@ -252,8 +247,6 @@ def _note_canaries(
             started.append(name)
     if skipped:
         answers.note_canary_skipped(output.few(skipped, MAX_NAMES_SHOWN))
-    if added:
-        output.note(f"note: a canary would try the new value of {output.few(added, MAX_NAMES_SHOWN)}")
     if started:
         canary_notes.note_applied(client, started, is_dry_run=is_dry_run)
 
@@ -275,7 +268,3 @@ def _show_preview(
         return
     rows = [(entry.name, entry.result, previews.describe(entry)) for entry in entries]
     printing.table(("NAME", "WOULD BE", "FIELDS"), rows)
-    if any(
-        entry.result == PERHAPS_UPDATED or FieldChange.PERHAPS_CHANGED in entry.fields.values() for entry in entries
-    ):
-        output.note("note: values of the same length are compared only if you may read them (role raftsafe-revealer)")

@@ -199,7 +199,6 @@ def put(
     )
     old_store.refuse_for_patterns(client, body.patterns.values())
     answer = allowing.send(functools.partial(_send_put, client, name, given), body, _allowed(sources))
-    times.note_resolved(name)
     write_report.after(client, body, answer, values.given_patterns)
     with following.then_follow(client, [answer]):
         values.show(answer, f"{effects.describe_outcome(answer)} ({values.summary})", as_json)
@@ -268,7 +267,6 @@ def patch(
     )
     old_store.refuse_for_patterns(client, body.patterns.values())
     answer = allowing.send(lambda patch: client.send(routes.PATCH_SECRET, name, patch), body, _allowed(sources))
-    times.note_resolved(name)
     write_report.after(client, body, answer, values.given_patterns if values else {})
     if stored is not None:
         _warn_of_layout(stored, body)

@@ -25,15 +25,6 @@ def _read_after_rotation(client: Client, name: str) -> Secret | None:
         return None
 
 
-def _is_rotating(secret: Secret | None) -> bool:
-    """Return whether a rotation is known to be in progress.
-
-    A rotation is also in progress while it is `applying`: it waits for the workload that installs the new value in an
-    external system.
-    """
-    return bool(secret and secret.rotation and (secret.rotation.step != "idle" or secret.applying))
-
-
 def _note_kept_fields(name: str, secret: Secret | None) -> None:
     """Name the fields that --now did not replace, because they may be compromised too."""
     remedy = f"to replace one: safe patch {name} --field FIELD"
@@ -87,8 +78,6 @@ def rotate(name: str, force: bool, now: bool, as_json: bool, timeout: float) -> 
         secret = _read_after_rotation(client, name)
         with following.then_follow(client, [answer]):
             _report(name, answer, secret, force=force, now=now, as_json=as_json)
-            if _is_rotating(secret) and not (now or as_json or write_notes.has_added_canary(answer)):
-                output.note(f"follow the rotation: safe get {name}")
             if secret is not None and secret.applier:
                 rotation_warnings.warn_of_logins(client, name)
 

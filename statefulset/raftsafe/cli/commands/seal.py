@@ -176,7 +176,6 @@ def seal_(
         _refuse_mistakes(name, values, allow_empty=sources["allow_empty"])
     has_wanted_blank = sources["allow_empty"] and not all(value.strip() for value in values.data.values())
     write_report.warn(name, write_notes.about_patterns(values.given_patterns))
-    times.note_resolved(name)
     # With rotation settings, the key was not loaded above. It is needed after all if some fields are not generated.
     sealed = seal(public_key(key_text or _load_public_key(key, timeout)), name, values.data) if values.data else {}
     change = attributes.with_patterns(change, values.patterns, canary)

@@ -346,8 +346,6 @@ def _note_rotation(answer: Written) -> None:
     """Report what a rollback has done to generated values and to their rotation settings."""
     name = answer.name
     effects.warn_of_old_passwords(answer)
-    if answer.rotation_restored:
-        output.note(f"note: the rotation settings of that version apply again; `safe get {name}` shows them")
     if answer.rotation_ended:
         output.note(f"note: the store no longer generates or rotates {name}, because it did not at that version")
 

@@ -16,9 +16,7 @@ from raftsafe.cli import option_forms, options
 from raftsafe.client import attributes, timestamps
 from raftsafe.model import durations
 from raftsafe.model.attributes import KEPT, RECIPE, Attributes
-from raftsafe.model.basic import milliseconds
 from raftsafe.sidecar.settings import duration
-from raftsafe.terminal import output
 
 NEVER: Final = "never"
 """The word that clears a time or another attribute."""
@@ -37,7 +35,6 @@ _HELP: Final = {
     "a workload has `raftsafe.io/verify`. Without a value, it means yes. Default: unchanged.",
 }
 _METAVARS: Final = {"applier": "NAMESPACE/SERVICEACCOUNT", "always_canary": "[yes|no]"}
-_RESOLVED_KEY: Final = "raftsafe.resolved_times"
 
 
 def is_duration(text: str) -> bool:
@@ -99,8 +96,7 @@ def option_error(text: str, expected: str) -> click.BadParameter:
 def _collect_attribute(ctx: click.Context, param: click.Parameter, text: str | None) -> None:
     """Parse one attribute option, and merge it into the command's `change` parameter.
 
-    `change` starts as KEPT, which changes no attribute. A time that was given as a duration or a date is recorded for
-    `note_resolved`. If a duration cannot be stored exactly, a note says how it was rounded.
+    `change` starts as KEPT, which changes no attribute.
     """
     change = ctx.params.setdefault("change", KEPT)
     name = str(param.name)
@@ -113,12 +109,6 @@ def _collect_attribute(ctx: click.Context, param: click.Parameter, text: str | N
             raise option_error(text, f"expected a time: {FORMAT_HINT}") from None
         raise click.BadParameter(str(error)) from None
     ctx.params["change"] = msgspec.structs.replace(change, **{name: value})
-    if value is None:
-        return
-    if attributes.is_time(name) and timestamps.milliseconds(text) is None:
-        ctx.meta.setdefault(_RESOLVED_KEY, {})[name] = value
-    if name in durations.ATTRIBUTES and milliseconds(value) * duration.UNITS["ms"] != duration.nanoseconds(text):
-        output.note(f"note: --{attributes.OPTION_NAMES[name]} is rounded up to {value}")
 
 
 def _attribute_option(name: str, word: str) -> Callable[[Any], Any]:
@@ -134,14 +124,3 @@ time_options = options.combine(
     *(_attribute_option(name, word) for name, word in attributes.OPTION_NAMES.items() if name != "applier")
 )
 """The same without --applier, for a command that declares that option itself."""
-
-
-def note_resolved(name: str) -> None:
-    """Print the exact times that the options' durations and dates resolved to, for the secret `name`.
-
-    The user can then see, for example, that 3m means minutes and that a date is in UTC.
-    """
-    resolved = click.get_current_context().meta.get(_RESOLVED_KEY, {})
-    for key, label in (("not_before_ms", "valid from"), ("expires_ms", "valid until")):
-        if key in resolved:
-            output.note(f"{name} is {label} {output.when(resolved[key])}")

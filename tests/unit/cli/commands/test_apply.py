@@ -132,7 +132,7 @@ def test_dry_run_does_not_compare_values_without_read_permission(safe, server):
     for verbs, option in ((("create", "update"), "--dry-run"), (("get",), "--dry-run=client")):
         rights.update({user: {(verb, "safesecrets", "*", "*") for verb in verbs} for user in rights})
         result = safe("apply", option, "-f", "-", stdin=b"secrets: {a/b: {value: new}}")
-        assert result.code == 0 and "perhaps updated" in result.text and "raftsafe-revealer" in result.error
+        assert result.code == 0 and "perhaps updated" in result.text
     preview = safe("apply", "--dry-run", "-f", "-", stdin=b"secrets: {a/b: {value: new}}")
     assert preview.code == 0 and "the real run would be refused" in preview.error and "a/b" in preview.text
 

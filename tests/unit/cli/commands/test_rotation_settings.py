@@ -42,13 +42,14 @@ def apply(command, tmp_path):
 
 
 def test_options_accept_go_durations(command, server):
-    output = command(f"put {NAME} --generate --rotate-every 720h0m0s --overlap 1h30m --timeout 1m30s")
+    command(f"put {NAME} --generate --rotate-every 720h0m0s --overlap 1h30m --timeout 1m30s")
     attributes = server.node.store.get(NAME).attributes
-    assert (attributes.rotate_every, attributes.overlap) == ("30d", "90m") and "rounded" not in output
+    assert (attributes.rotate_every, attributes.overlap) == ("30d", "90m")
 
 
-def test_rounded_duration_is_reported(command):
-    assert "--overlap is rounded up to 2s" in command(f"put {NAME} --generate --overlap 1.5s")
+def test_duration_is_rounded_up_to_seconds(command, server):
+    command(f"put {NAME} --generate --overlap 1.5s")
+    assert server.node.store.get(NAME).attributes.overlap == "2s"
 
 
 @pytest.mark.parametrize("options", ["", "--dry-run", "--dry-run=client"])
