@@ -79,7 +79,8 @@ def find_mistake(field: str, value: bytes) -> Mistake | None:
     if _is_marked_word(value):
         return Mistake(f"{what} starts with a byte-order mark", "save it as UTF-8 without one")
     if field == names.PLAIN_FIELD and _is_whole_secret(value):
-        return Mistake(f"{what} is a whole secret with its metadata", "pass it as JSON to --from-json")
+        remedy = "give Kubernetes Secrets to `safe apply -f`, a SafeSecret to kubectl, and other JSON to --from-json"
+        return Mistake(f"{what} is a whole secret with its metadata", remedy)
     return None
 
 
@@ -104,10 +105,15 @@ def _is_marked_word(value: bytes) -> bool:
     return False
 
 
+class _Item(msgspec.Struct):
+    kind: str = ""
+
+
 class _Printed(msgspec.Struct):
-    """The members that identify a Kubernetes Secret, and the output of `safe get --reveal --json`."""
+    """The members that identify a manifest, a list of them, and the output of `safe get --reveal --json`."""
 
     kind: str = ""
+    items: tuple[_Item, ...] = ()
     encoding: str = ""
     fields: msgspec.Raw = msgspec.Raw()
 
@@ -119,5 +125,8 @@ def _is_whole_secret(value: bytes) -> bool:
         printed = msgspec.json.decode(value, type=_Printed)
     except msgspec.DecodeError, UnicodeError, RecursionError:
         is_one_document = b"\n---" not in value
-        return is_one_document and re.search(rb"(?m)^kind: Secret\r?$", value) is not None
-    return printed.kind == "Secret" or (printed.encoding == "base64" and bool(printed.fields))
+        is_list = re.search(rb"(?m)^kind: List\r?$", value) is not None
+        kind = rb"(?m)^[- ] kind: (?:Safe)?Secret\r?$" if is_list else rb"(?m)^kind: (?:Safe)?Secret\r?$"
+        return is_one_document and re.search(kind, value) is not None
+    kinds = {item.kind for item in printed.items} if printed.kind == "List" else {printed.kind}
+    return bool(kinds & {"Secret", "SafeSecret"}) or (printed.encoding == "base64" and bool(printed.fields))

@@ -13,7 +13,7 @@ from typing import Any
 import click
 
 from raftsafe.cli import arguments, global_options, help_sections, option_forms
-from raftsafe.client.errors import ClientError, reading
+from raftsafe.client.errors import ClientError, reading, usage
 from raftsafe.terminal import output, reader
 
 REPEATABLE_OPTIONS = ("timeout",)
@@ -134,6 +134,8 @@ def _describe_valid_values(param: click.Parameter | None) -> str:
 def _note_repeated(ctx: click.Context, args: list[str]) -> list[str]:
     """Name each single-value option that is given twice, because click silently keeps the last one.
 
+    Raises ClientError for a second --file.
+
     It has the signature of `Parse`, so that its errors can be rewritten too, and returns the arguments that are left
     over.
     """
@@ -145,7 +147,10 @@ def _note_repeated(ctx: click.Context, args: list[str]) -> list[str]:
     ]
     for param in dict.fromkeys(single_valued):
         if single_valued.count(param) > 1 and param.name not in REPEATABLE_OPTIONS:
-            output.note(f"note: {help_sections.long_name(param)} is given more than once; the last one is used")
+            option = help_sections.long_name(param)
+            if option == "--file":  # as with a certificate and its key, of which only one would be stored
+                raise usage("--file is given more than once, but takes one file", f"see `{ctx.command_path} --help`")
+            output.note(f"note: {option} is given more than once; the last one is used")
     return rest
 
 

@@ -64,17 +64,18 @@ def command(name: str, **options):
 
 
 async def send(world: World, route, body=None, **more) -> dict:
-    return to_builtins(await world.request(route, _allowing_any_applier(world, body), **more))
+    return to_builtins(await world.request(route, _insisting(world, body), **more))
 
 
-def _allowing_any_applier(world: World, body):
-    """An applier without an overlap must be asked for, and its states are explored too."""
+def _insisting(world: World, body):
+    """An applier without an overlap must be asked for, as must a put that skips one. Their states are explored too."""
     if isinstance(body, requests.Apply):
-        return replace(body, secrets=tuple(_allowing_any_applier(world, each) for each in body.secrets))
+        return replace(body, secrets=tuple(_insisting(world, each) for each in body.secrets))
     if not isinstance(body, requests.Put | requests.Patch | requests.Declared):
         return body
     has_applier = body.applier or (world.record and world.record.attributes.applier)
-    return replace(body, allow_suspicious=True) if has_applier else body
+    skips_overlap = isinstance(body, requests.Put) and body.overlap
+    return replace(body, allow_suspicious=True) if has_applier or skips_overlap else body
 
 
 def skips_canary(intent: Intent, answer: dict) -> bool:

@@ -84,6 +84,28 @@ def test_put_keeps_the_settings_that_it_omits(run, server):
     assert (settings(server).overlap, settings(server).rotate_every, settings(server).expires_ms) == (None, "7d", None)
 
 
+def test_repeated_put_does_not_replace_the_values_of_an_overlap(run, refused, server):
+    line = f"put {NAME} --generate key=bytes:32 --rotate-every 30d --overlap 1h --for shop/web"
+    run(line)
+    before = server.node.value(NAME)["key"]
+    for repeated in (line, f"{line} --canary", f"put {NAME} --generate key=bytes:32 --rotate-every 7d"):
+        assert f"safe rotate {NAME}" in refused(repeated)
+    run(f"{line} --allow-suspicious")
+    assert server.node.value(NAME)["key"] != before
+
+
+def test_put_of_two_files_does_not_store_only_the_last(safe, server, tmp_path):
+    for name in ("crt", "key"):
+        (tmp_path / name).write_text(name)
+    done = safe("put", NAME, "--file", str(tmp_path / "crt"), "--file", str(tmp_path / "key"))
+    assert done.code == 2 and "--file is given more than once" in done.error and server.node.store.get(NAME) is None
+
+
+def test_put_with_times_prints_one_line(run):
+    done = run(f"put {NAME} --generate --overlap 1.5s --not-before 1h --expires 30d")
+    assert (done.text.count("\n"), done.error) == (1, "")
+
+
 def test_new_value_is_not_born_expired(run, refused, server):
     run(f"put {NAME} --from-json -", '{"a": "old", "b": "old"}')
     run(f"patch {NAME} --expires 2020-01-01")

@@ -69,7 +69,7 @@ def taken_once(command: click.Command) -> list[str]:
 ONCE = [(*path, option) for path, command in EVERY.items() for option in taken_once(command)]
 
 
-@pytest.mark.parametrize("words", ONCE, ids=" ".join)
+@pytest.mark.parametrize("words", [words for words in ONCE if words[-1] != "--file"], ids=" ".join)
 def test_an_option_that_is_taken_once_and_given_twice_gets_a_note(
     words: tuple[str, ...], capfd: pytest.CaptureFixture[str]
 ) -> None:

@@ -25,7 +25,11 @@ MISTAKES = {
         "-----BEGIN AGE ENCRYPTED FILE-----\nYWdl\n",
     ],
     "byte-order mark": ["\ufeffhunter2", "\ufeffhunter2\r\n".encode("utf-16-le")],
-    "whole secret": ["apiVersion: v1\nkind: Secret\n", '{"kind": "Secret"}', '{"fields": {}, "encoding": "base64"}'],
+    "whole secret": [
+        *("apiVersion: v1\nkind: Secret\n", '{"kind": "Secret"}', '{"fields": {}, "encoding": "base64"}'),
+        *("apiVersion: raftsafe.io/v1alpha1\nkind: SafeSecret\n", '{"kind": "SafeSecret"}'),
+        *("items:\n- apiVersion: v1\n  kind: Secret\nkind: List\n", '{"kind": "List", "items": [{"kind": "Secret"}]}'),
+    ],
 }
 ORDINARY = [
     *("", "hunter2", "hunter2\n", "pa$$word", "$ECRET", "$2b$12$abcdefghijklmnopqrstuv", "a${B}", "${A}${B}", "null"),

@@ -5,8 +5,8 @@ It judges the outcome that the command would have. So one check serves a put, a 
 
 from typing import Final
 
-from raftsafe.model import shell
-from raftsafe.model.api import routes
+from raftsafe.model import shell, suspicious
+from raftsafe.model.api import requests, routes
 from raftsafe.model.errors import Rejected
 from raftsafe.node.store import commands
 from raftsafe.node.store.records import Record
@@ -47,6 +47,21 @@ def refuse(store: Store, command: commands.Command, *, is_safesecret: bool) -> N
             _check_not_born_expired(before, after, write.t)
             if not is_safesecret:  # a SafeSecret that is recreated resumes where it was
                 _check_grants_are_named(before, write)
+
+
+def check_overlap_holds(record: Record | None, put: requests.Put) -> None:
+    """Raise Rejected if a put generates the values of an overlap anew, as when a pipeline repeats its first put.
+
+    `put` has the rotation settings that it keeps. With an applier, a put keeps the old value beside the new one.
+    """
+    if record is None or record.deleted or not record.grants or record.attributes.applier or put.applier:
+        return
+    regenerated = (put.patterns.keys() - put.fields.keys()) & record.attributes.patterns.keys()
+    if regenerated and put.overlap and record.attributes.overlap:
+        name = shell.names(record.name)
+        cause = f"this put would replace {min(regenerated)} without its overlap, so pods would reject the old value"
+        remedy = f"run `safe rotate {name}` for a new value, or `safe patch {name} --rotate-every DURATION`"
+        raise suspicious.refusal(record.name, cause, remedy)
 
 
 def _check_present_value_stays(before: Record, after: Record, now_ms: int) -> None:

@@ -18,7 +18,7 @@ from raftsafe.model.api import routes
 from raftsafe.model.api.answers import Value
 from raftsafe.model.api.answers_changes import AppliedSecret, ContentWarning, Written
 from raftsafe.model.api.queries import ValueQuery
-from raftsafe.model.api.requests import Nothing, Patch
+from raftsafe.model.api.requests import Nothing, Patch, Put
 from raftsafe.model.attributes import KEPT, NONE, WINDOW_KEPT, Attributes, merge
 from raftsafe.model.errors import Rejected
 from raftsafe.node.api import (
@@ -29,6 +29,7 @@ from raftsafe.node.api import (
     recovery_key,
     refusals,
     repeats,
+    side_effects,
     version_changes,
 )
 from raftsafe.node.api.admin_api import AdminApi, Call
@@ -282,6 +283,8 @@ async def check_write(
         # A put and an apply clear the rotation settings that their `change` omits.
         applier_settings.check(name, record, change.over(WINDOW_KEPT))
         recovery_key.check_write(name, fields)
+        if isinstance(request, Put):
+            side_effects.check_overlap_holds(record, request)
     await refusals.check(name, request, fields, stored, comparison.Times(now_ms, max(now_ms, not_before_ms or 0)))
 
 

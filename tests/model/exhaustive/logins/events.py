@@ -60,7 +60,8 @@ def change(world: World, line: str, stdin: bytes = b"") -> str:
     """Type a command, and return what it printed."""
     before = world.member.record
     code, text = world.safe(line, stdin)
-    if code and "its applier would" in text:  # the user insists, so that those states are explored too
+    # The user insists, so that those states are explored too.
+    if code and ("its applier would" in text or "without its overlap" in text):
         code, text = world.safe(f"{line} --allow-suspicious", stdin)
     if code:
         after = world.member.record

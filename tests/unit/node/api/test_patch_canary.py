@@ -98,7 +98,7 @@ async def test_settings_and_grants_outlast_the_undo(api: Any, settings: Any) -> 
 
 async def test_applier_that_needs_a_new_version_outlasts_the_undo(api: Any) -> None:
     await api.call("PUT", PATH, {"fields": USER, **RECIPE})
-    await api.call("PUT", PATH, {"fields": USER, **RECIPE, "canary": True})
+    await api.call("PUT", PATH, {"fields": USER, **RECIPE, "canary": True, "allow_suspicious": True})
     await advance(api, "payments/api-0")
     answer = (await api.call("PATCH", PATH, {"applier": "payments/applier", "allow_suspicious": True})).json
     assert answer["version"] > 3 and answer["in_progress"]["canary"] == "continued"
