@@ -13,7 +13,6 @@ from raftsafe.model.api.answers import Secret, Version
 from raftsafe.model.api.answers_changes import Change
 from raftsafe.terminal import output
 lazy from raftsafe.cli import effects
-lazy from raftsafe.client.advice import setting_notes
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
@@ -28,15 +27,10 @@ def note_canary_skipped(names: str) -> None:
     output.note(f"note: no canary: there is no earlier value of {names} to return to, so pods get it untested")
 
 
-def note_pruned(names: str) -> None:
-    """Report that the store removed older versions of these secrets to stay within a quota."""
-    output.note(f"note: {setting_notes.describe_pruned(names)}")
-
-
 def show(answer: Struct, as_json: bool, text: str, **more: object) -> None:
     """Print a response in the requested format: JSON with the keys of `more` added, its name for `-o name`, or `text`.
 
-    With `text` or the name, it also reports how a change affected a canary or a rotation in progress.
+    With `text` or the name, it also reports what a change has discarded or put at risk.
     """
     if as_json:
         output.say_json(to_json(answer) | more)

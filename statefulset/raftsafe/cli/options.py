@@ -78,6 +78,11 @@ canary_option = click.option(
 no_canary_option = click.option(
     "--no-canary", is_flag=True, help="Deliver it to all pods at once, even if a workload has `raftsafe.io/verify`."
 )
+allow_suspicious_option = click.option(
+    "--allow-suspicious",
+    is_flag=True,
+    help="Accept a value that looks unusable, such as a placeholder, ciphertext or a certificate without its key.",
+)
 pause_option = click.option(
     "--pause", is_flag=True, help="With --canary: stop at one pod of each workload, until `safe rollout resume`."
 )
@@ -112,9 +117,18 @@ _namespace_option = click.option(
 secret_argument = combine(click.argument("name", type=arguments.SECRET, metavar="NAMESPACE/NAME"), _namespace_option)
 
 
+class _SecretNames(click.Argument):
+    """Skips kubectl's word for the kind, because `delete secret db -n shop` must not delete shop/secret."""
+
+    def type_cast_value(self, ctx: click.Context, value: Any) -> Any:
+        starts_with_kind = isinstance(value, tuple) and len(value) > 1 and value[0] in ("secret", "secrets")
+        return super().type_cast_value(ctx, value[1:] if starts_with_kind else value)
+
+
 def _secret_names(metavar: str, *, required: bool) -> Any:
     return click.argument(
         "names",
+        cls=_SecretNames,
         type=arguments.SECRET,
         nargs=-1,
         required=required,

@@ -16,6 +16,7 @@ from raftsafe.terminal import reader
 
 DEV_CONTEXT = "safe-dev-"
 """The prefix of the contexts of a running `safe dev`, one per identity. They are not in any kubeconfig."""
+DEV_ADMIN_CONTEXT = f"{DEV_CONTEXT}admin"
 MAX_TOKEN_BYTES = 16 << 10
 """Projected tokens have 1 to 2 KiB, and the nodes reject tokens that are larger than this."""
 MAX_CA_BYTES = 16 << 20
@@ -89,10 +90,10 @@ class Connection:
             return ""
         hint = f"SAFE_TOKEN_FILE is {self.token_file}; it must contain one token for the audience raftsafe-admin"
         try:
-            with reading(hint):  # the limit allows for UTF-32, with four bytes for each character
-                text = saved_text.decode(reader.setting(self.token_file, MAX_TOKEN_BYTES * 5, "the token file")).strip()
-        except saved_text.EncodingError:
-            text = ""
+            with reading(hint):  # the limit allows for white space around the token
+                text = saved_text.decode(reader.setting(self.token_file, MAX_TOKEN_BYTES * 2, "the token file")).strip()
+        except saved_text.EncodingError as error:
+            raise usage(f"the token file {error}", error.hint) from None
         if (
             not text.isascii()
             or not 0 < len(text) <= MAX_TOKEN_BYTES

@@ -1,7 +1,6 @@
 """`safe apply -f FILE`: create or update secrets as a file declares them, or preview that.
 
-A *batch* is the secrets of one atomic request. A *blank* field has no value in its file, as when a template variable
-was not set. The store reports `untried` if it skipped a canary, and `undone` if it rolled it back at once. The result
+A *batch* is the secrets of one atomic request. The store reports `untried` if it skipped a canary. The result
 `updated` means a new version, and `changed` means that only grants or attributes changed.
 """
 
@@ -11,25 +10,26 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
+from msgspec.structs import replace
 
 from raftsafe.cli import (
     answers,
     arguments,
     batches,
-    blank_fields,
     effects,
     following,
     options,
     parsing,
     previews,
     printing,
+    stored_secrets,
 )
-from raftsafe.cli.advice.write_report import Report, read_stored, writes_of
-from raftsafe.cli.previews import PERHAPS_UPDATED, FieldChange
+from raftsafe.cli.advice import write_report
 from raftsafe.client import old_store
-from raftsafe.client.advice.write import Write, has_added_canary
+from raftsafe.client.advice import write_notes
 from raftsafe.client.decoding import to_json
 from raftsafe.client.errors import ClientError
+from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import AppliedSecret
 from raftsafe.model.api.requests import Declared
 from raftsafe.terminal import output
@@ -39,7 +39,6 @@ lazy from raftsafe.cli.input import apply_files
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
 
-WORKLOAD_PLACEHOLDER = "NAMESPACE/SERVICEACCOUNT"
 MAX_NAMES_SHOWN = 10
 """The number of secrets that one note names."""
 
@@ -61,15 +60,22 @@ MAX_NAMES_SHOWN = 10
     "--dry-run",
     is_flag=True,
     help="Run every check and show what would change, without changing anything. --dry-run=client skips the "
-    "store's checks.",
+    "store's checks. Without the role raftsafe-revealer, a value of the same length is shown as perhaps changed.",
 )
-@click.option("--dry-run-client", is_flag=True, hidden=True)  # --dry-run=client, see habits.py
+@click.option("--dry-run-client", is_flag=True, hidden=True)  # --dry-run=client, see option_forms.py
 @click.option(
     "-n", "--namespace", type=arguments.NAMESPACE, help="The namespace for Kubernetes Secrets that specify none."
 )
+@options.allow_suspicious_option
 @options.name_json_and_timeout
 def apply(
-    paths: tuple[Path, ...], dry_run: bool, dry_run_client: bool, namespace: str | None, as_json: bool, timeout: float
+    paths: tuple[Path, ...],
+    dry_run: bool,
+    dry_run_client: bool,
+    namespace: str | None,
+    as_json: bool,
+    timeout: float,
+    allow_suspicious: bool,
 ) -> None:
     """Create or update the secrets that a YAML or JSON file declares.
 
@@ -86,6 +92,7 @@ def apply(
           always-canary: yes               as with `safe put --always-canary`; default: unchanged
           canary: true                     as with `safe put --canary`
           pause: true                      and with --pause
+          allow-suspicious: true           as with --allow-suspicious, which here also accepts "" in place of a value
         payments/token:
           value: s3cret                    short for a single field named value
 
@@ -105,12 +112,9 @@ def apply(
     from it.
     """
     secrets = apply_files.read_secrets(paths, namespace or "")
+    if allow_suspicious:
+        secrets = [replace(secret, allow_suspicious=True) for secret in secrets]
     secret_batches = batches.split(secrets)
-    if len(secret_batches) > 1:
-        output.note(
-            f"note: {len(secrets)} secrets need {len(secret_batches)} batches; "
-            "each batch is atomic, but the whole is not"
-        )
     if dry_run or dry_run_client:
         _run_preview(secrets, timeout, ask_store=not dry_run_client, as_json=as_json)
     else:
@@ -120,7 +124,6 @@ def apply(
 def _run_preview(secrets: list[Declared], timeout: float, *, ask_store: bool, as_json: bool) -> None:
     """Show what an apply would change. With `ask_store`, the store runs its checks in a dry run too."""
     with options.client(timeout) as client:
-        secrets = blank_fields.check_declared(client, secrets, preview=True, ask_store=ask_store)
         predicted = _check_with_store(client, batches.split(secrets), dry_run=True) if ask_store else None
         _show_preview(client, secrets, predicted, as_json)
 
@@ -131,54 +134,43 @@ def _run_apply(secrets: list[Declared], secret_batches: list[batches.Batch], tim
     Several batches are not atomic together, so a dry run checks all of them before the first write.
     """
     if not secret_batches:
-        _show_success(secrets, batches.ApplyOutcome(), as_json)
+        _show_success(batches.ApplyOutcome(), as_json)
         return
     client = click.get_current_context().with_resource(options.client(timeout))
     old_store.refuse_for_patterns(client, (each for secret in secrets for each in secret.patterns.values()))
-    if any(secret.blank_fields for secret in secrets):
-        secret_batches = batches.split(blank_fields.check_declared(client, secrets, preview=False, ask_store=True))
     if len(secret_batches) > 1:
         _check_with_store(client, secret_batches, dry_run=False)
-    report = Report(client)
-    writes = writes_of(secrets, read_stored(client, secrets), is_dry_run=False)
-    report.before(writes)
+    stored = stored_secrets.read(client, [secret.name for secret in secrets if not secret.canary])
     outcome = batches.send(client, secret_batches)
-    report.after(list(zip(writes, outcome.applied, strict=False)))  # after an error, the rest is not applied
+    for secret, answer in zip(secrets, outcome.applied, strict=False):  # after an error, the rest is not applied
+        write_report.after(client, secret, answer, secret.patterns)
     results = ((secret.name, secret.result, secret) for secret in outcome.applied)
     _note_canaries(client, secrets, results, is_dry_run=False)
     if not as_json:
-        for secret in outcome.applied:
-            effects.note(secret)
+        for answer in outcome.applied:
+            effects.note(answer)
     if outcome.error is not None:
         if len(secret_batches) > 1:
             _show_partial(outcome, as_json)
         raise outcome.error
-    applied = zip(writes, outcome.applied, strict=True)
-    repeated = {write.name for write, answer in applied if _is_on_trial(write, answer)}
+    repeated = {answer.name for answer in outcome.applied if _is_on_trial(stored.get(answer.name), answer)}
     with following.then_follow(client, outcome.applied, repeated):
-        _show_success(secrets, outcome, as_json)
+        _show_success(outcome, as_json)
 
 
-def _is_on_trial(write: Write, answer: AppliedSecret) -> bool:
+def _is_on_trial(stored: Secret | None, answer: AppliedSecret) -> bool:
     """A pipeline that is run again changes nothing, and must not succeed while the canary of its first run waits."""
-    canary = write.stored.canary if write.stored is not None else None
-    if canary is None or canary.state != "running" or canary.is_rotation or write.request.canary:
+    canary = stored.canary if stored is not None else None
+    if canary is None or canary.state != "running" or canary.is_rotation:
         return False
     return canary.version == answer.version
 
 
-def _show_success(secrets: list[Declared], outcome: batches.ApplyOutcome, as_json: bool) -> None:
-    """Show the result for each secret, and suggest a grant if a new secret has none."""
+def _show_success(outcome: batches.ApplyOutcome, as_json: bool) -> None:
     if as_json:
         output.say_json({"index": outcome.index, "secrets": list(map(to_json, outcome.applied))})
-        return
-    _show_table(outcome)
-    created = {secret.name for secret in outcome.applied if (secret.result, secret.version) == ("created", 1)}
-    if ungranted := [secret.name for secret in secrets if secret.name in created and secret.grants is None]:
-        output.note(
-            "new secrets without `for` are not granted to any workload yet; "
-            f"next: safe grant {ungranted[0]} {WORKLOAD_PLACEHOLDER}"
-        )
+    else:
+        _show_table(outcome)
 
 
 def _check_with_store(
@@ -244,11 +236,8 @@ def _note_canaries(
     with_canary = {secret.name for secret in secrets if secret.canary}
     skipped = []
     started = []
-    added = []
     for name, result, entry in results:
-        if is_dry_run and entry is not None and has_added_canary(entry):
-            added.append(name)
-        elif name not in with_canary:
+        if name not in with_canary:
             continue
         if entry is not None and (entry.undone or entry.nothing_to_try):
             continue
@@ -258,8 +247,6 @@ def _note_canaries(
             started.append(name)
     if skipped:
         answers.note_canary_skipped(output.few(skipped, MAX_NAMES_SHOWN))
-    if added:
-        output.note(f"note: a canary would try the new value of {output.few(added, MAX_NAMES_SHOWN)}")
     if started:
         canary_notes.note_applied(client, started, is_dry_run=is_dry_run)
 
@@ -268,13 +255,12 @@ def _show_preview(
     client: Client, secrets: list[Declared], predicted: list[AppliedSecret] | None, as_json: bool
 ) -> None:
     """Print what would change in each secret. `predicted` is the result of the store's dry run, if there was one."""
-    stored = read_stored(client, secrets)
+    stored = stored_secrets.read(client, [secret.name for secret in secrets])
     entries = previews.build(client, secrets, predicted, stored)
-    report = Report(client)
-    writes = writes_of(secrets, stored, is_dry_run=True)
-    report.before(writes)
-    expected = predicted or [previews.as_answer(entry) for entry in entries]
-    report.after(list(zip(writes, expected, strict=True)))
+    for secret in secrets:
+        write_report.warn(secret.name, write_notes.about_patterns(secret.patterns))
+    for answer in predicted or ():
+        write_report.warn(answer.name, write_notes.about_answer(answer))
     results = [(entry.name, entry.result, entry.predicted) for entry in entries]
     _note_canaries(client, secrets, results, is_dry_run=True)
     if as_json:
@@ -282,7 +268,3 @@ def _show_preview(
         return
     rows = [(entry.name, entry.result, previews.describe(entry)) for entry in entries]
     printing.table(("NAME", "WOULD BE", "FIELDS"), rows)
-    if any(
-        entry.result == PERHAPS_UPDATED or FieldChange.PERHAPS_CHANGED in entry.fields.values() for entry in entries
-    ):
-        output.note("note: values of the same length are compared only if you may read them (role raftsafe-revealer)")

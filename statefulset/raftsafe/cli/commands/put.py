@@ -4,6 +4,7 @@
 """
 
 import functools
+import sys
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -11,8 +12,7 @@ import click
 from msgspec.structs import replace
 
 from raftsafe.cli import answers, arguments, effects, following, options, parsing
-from raftsafe.cli.advice import write_warnings
-from raftsafe.cli.advice.write_report import Report
+from raftsafe.cli.advice import write_report
 from raftsafe.cli.input import times
 from raftsafe.cli.input.fields import (
     NAMING_OPTIONS,
@@ -22,13 +22,15 @@ from raftsafe.cli.input.fields import (
     describe_sizes,
     source_options,
 )
-from raftsafe.client import attributes, old_store
-from raftsafe.client.advice.write import Write
+from raftsafe.client import allowing, attributes, old_store
+from raftsafe.client.advice import write_notes
 from raftsafe.client.errors import REFUSED, ClientError, Tolerating, usage
+from raftsafe.model import kept
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import Written
-from raftsafe.model.attributes import Attributes
+from raftsafe.model.attributes import NONE, Attributes
+from raftsafe.model.errors import EMPTY_VALUE, UNKNOWN_KEY, Rejected
 from raftsafe.model.grants import uncovered
 from raftsafe.sidecar.wire import names
 from raftsafe.terminal import output
@@ -43,12 +45,34 @@ MAX_NAMES_SHOWN = 5
 
 
 def _read_if_visible(client: Client, name: str) -> Secret | None:
-    """Return the stored secret; None if it does not exist, or if the user may write but not read. Raises
-    ClientError.
-    """
+    """Return the stored secret, if there is one and the user may see it. Raises ClientError."""
     with Tolerating("forbidden", "not_found"):
         return answers.read_before_change(client, name)
     return None
+
+
+def _send_put(client: Client, name: str, sources: Sources, body: requests.Put) -> Written:
+    """Send a put. A node of 0.11.0 does not know `keep_fields`, so the fields are then compared here."""
+    try:
+        return client.send(routes.PUT_SECRET, name, body)
+    except ClientError as error:
+        if not (body.keep_fields and error.subcode == UNKNOWN_KEY):
+            raise
+    _require_fields_kept(_read_if_visible(client, name), sources)
+    return client.send(routes.PUT_SECRET, name, replace(body, keep_fields=False))
+
+
+def _require_fields_kept(stored: Secret | None, sources: Sources) -> None:
+    """Raise ClientError if the put would remove a field, as when it was meant to change only one."""
+    if stored is None or stored.deleted:
+        return
+    written = {*sources.fields, *dict(sources.from_files), *dict(sources.generate)}
+    if not sources.fields and (sources.file is not None or sources.generate_default or not written):
+        written.add(names.PLAIN_FIELD)
+    try:
+        kept.check_fields(stored.name, (field.name for field in stored.fields), stored, written)
+    except Rejected as error:
+        raise ClientError(error.message, code=error.code, exit_code=REFUSED, hint=error.hint) from None
 
 
 def _require_grants_kept(name: str, stored: Secret | None, grants: Sequence[str]) -> None:
@@ -83,26 +107,20 @@ def _require_field_name(stored: Secret | None, sources: dict[str, Any]) -> None:
         raise usage(f"{stored.name} has the fields {', '.join(fields)}", "select one with --field; nothing was sent")
 
 
-def _will_be_tried(stored: Secret | None, change: Attributes, *, canary: bool, no_canary: bool) -> bool:
-    """Return whether a value that has not been typed yet is going to get a canary."""
-    if canary:
-        return True
-    return stored is not None and change.over(stored).requires_canary(verified=stored.verified) and not no_canary
-
-
-def _note_canary(client: Client, write: Write, answer: Written, *, with_plan: bool) -> None:
-    """Report why a write has no canary after all, or the plan of one that the command does not follow."""
+def _note_canary(client: Client, answer: Written, *, with_plan: bool) -> None:
+    """Report the plan of the canary that --canary has asked for, or why there is none."""
     if answer.nothing_to_try:
-        output.note(f"note: no canary: the value of {write.name} is the same as before, so there is nothing to try")
-    elif answer.untried and write.has_canary:
-        answers.note_canary_skipped(write.name)
-    elif write.request.canary and not answer.undone:
-        canary_notes.note_put(client, write.name, with_plan=with_plan, version=answer.version)
+        output.note(f"note: no canary: the value of {answer.name} is the same as before, so there is nothing to try")
+    elif answer.untried:
+        answers.note_canary_skipped(answer.name)
+    elif not answer.undone:
+        canary_notes.note_put(client, answer.name, with_plan=with_plan, version=answer.version)
 
 
 @click.command("put", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
 @options.secret_argument
 @source_options
+@options.allow_suspicious_option
 @options.grants_option("Grant it to this workload. Repeatable: list every workload. Default: the grants are unchanged.")
 @click.option(
     "--if-version",
@@ -111,7 +129,7 @@ def _note_canary(client: Client, write: Write, answer: Written, *, with_plan: bo
     help="Only if the current version is N; 0: only if it does not exist yet.",
 )
 @times.attribute_options
-@click.option("--keep-window", is_flag=True, help="Keep the bounds of the validity window that are not given.")
+@click.option("--keep-window", is_flag=True, hidden=True)
 @options.canary_option
 @options.no_canary_option
 @options.pause_option
@@ -127,6 +145,7 @@ def put(
     timeout: float,
     pause: bool = False,
     no_canary: bool = False,
+    allow_suspicious: bool = False,
     **sources: Any,
 ) -> None:
     """Create a secret, or replace all its fields with a new version.
@@ -143,8 +162,9 @@ def put(
       safe put web/tls --from-file tls.crt=c.pem --from-file tls.key=k.pem --for web/nginx --expires 90d
       safe put web/env --from-env-file .env              one field for each line
 
-    Without --not-before and --expires the new version is always valid; --keep-window keeps the previous validity
-    window. An empty value is refused without --allow-empty, because it usually comes from a command that failed.
+    It removes a field only if a .env file, a JSON file or a directory gives the whole secret. To change or remove one
+    field, use `safe patch`. Grants, rotation and the validity window stay as they are, unless an option changes them.
+    An empty value is refused without --allow-empty, because it usually comes from a command that failed.
 
     If a workload has `raftsafe.io/verify`, one pod tries the value first. The command then follows that canary, and
     exits with 0 if the value has passed, with 1 if it was undone, and with 3 if it is still waiting or nothing has
@@ -156,48 +176,40 @@ def put(
     _check_canary_options(canary=canary, pause=pause, no_canary=no_canary)
     # Create the client before the prompt, so that nobody types a value and then learns that a setting is missing.
     client = click.get_current_context().with_resource(options.client(timeout))
-    stored = _read_if_visible(client, name) if grants else None
-    _require_grants_kept(name, stored, grants)
-    # Only a replaced value can be missed by workloads, so a new secret starts no search for them.
-    is_new = if_version == 0 or (grants and stored is None)
-    report = Report(client, "" if is_new else name)
-
-    @functools.cache
-    def read_once() -> Secret | None:
-        """Return the secret for the warnings, with at most one more request."""
-        return stored if grants else write_warnings.read_for_put(client, name)
-
-    named = _named_fields(sources)
-    if named:  # warn before the prompt, where the user can still stop
-        is_tried = _will_be_tried(read_once(), change, canary=canary, no_canary=no_canary)
-        report.check_fields(read_once(), named, canary=is_tried)
-    values = FieldValues(Sources(**sources), in_store=attributes.rotates(change))
+    read_once = functools.cache(functools.partial(_read_if_visible, client, name))
+    if grants:
+        _require_grants_kept(name, read_once(), grants)
+    given = Sources(**sources)
+    is_whole = bool(given.from_envs or given.from_jsons or given.from_dirs)
+    if not is_whole and sys.stdin and sys.stdin.isatty():  # refuse before the prompt, where the user can still stop
+        _require_fields_kept(read_once(), given)
+    values = FieldValues(given, in_store=attributes.rotates(change))
     body = requests.Put(
         fields=values.data,
         grants=tuple(dict.fromkeys(grants)) or None,
         if_version=if_version,
         keep_window=keep_window,
+        keep_fields=not is_whole,
         canary=canary,
         pause=pause,
         no_canary=no_canary,
+        blank_fields=values.blank,
+        allow_suspicious=allow_suspicious,
         **attributes.with_patterns(change, values.patterns, canary).given(),
     )
     old_store.refuse_for_patterns(client, body.patterns.values())
-    write = Write(name, body, read_once(), values.given_patterns, allows_empty=sources["allow_empty"])
-    report.before([write])
-    answer = client.send(routes.PUT_SECRET, name, body)
-    times.note_resolved(name)
-    report.after([(write, answer)])
+    answer = allowing.send(functools.partial(_send_put, client, name, given), body, _allowed(sources))
+    write_report.after(client, body, answer, values.given_patterns)
     with following.then_follow(client, [answer]):
         values.show(answer, f"{effects.describe_outcome(answer)} ({values.summary})", as_json)
-        _note_canary(client, write, answer, with_plan=not as_json)
-        if answer.version == 1 and not grants and not as_json:
-            output.note(f"no workload gets it yet; next: safe grant {name} NAMESPACE/SERVICEACCOUNT")
+        if canary:
+            _note_canary(client, answer, with_plan=not as_json)
 
 
 @click.command("patch", cls=parsing.ValueCommand, sections=VALUE_SECTIONS)
 @options.secret_argument
 @source_options
+@options.allow_suspicious_option
 @click.option("--remove", multiple=True, metavar="FIELD", help="Remove this field. Repeatable.")
 @options.if_version_option
 @times.attribute_options
@@ -215,6 +227,7 @@ def patch(
     canary: bool = False,
     pause: bool = False,
     no_canary: bool = False,
+    allow_suspicious: bool = False,
     **sources: Any,
 ) -> None:
     """Change or remove single fields of a secret without sending the others, or change its validity window.
@@ -233,18 +246,12 @@ def patch(
     client = click.get_current_context().with_resource(options.client(timeout))
     takes_values = _takes_values(sources, remove, change)
     in_store = _generates_in_store(sources, change)
-    changes_fields = takes_values or bool(remove)
-    report = Report(client, name if changes_fields else "")
-    # These patches are refused below if they do not fit the stored fields.
-    is_checked = takes_values or attributes.rotates(change)
+    # These patches are checked against the stored fields.
+    is_checked = takes_values or bool(remove) or attributes.rotates(change)
     stored = _read_for_patch(client, name, in_store=in_store, is_checked=is_checked)
     values = None
     if takes_values:
         _require_field_name(stored, sources)
-        named = _named_fields(sources)
-        if named:  # warn before the prompt, where the user can still stop
-            is_tried = _will_be_tried(stored, change, canary=canary, no_canary=no_canary)
-            report.check_fields(stored, named, canary=is_tried)
         values = FieldValues(Sources(**sources), in_store=in_store)
     if stored is not None and values is not None and in_store:
         kept_patterns = {field: pattern for field, pattern in stored.patterns.items() if field not in remove}
@@ -255,22 +262,36 @@ def patch(
         _require_generated_field(name, stored, change)
 
     body = _build_patch(values, remove, if_version, change, canary=canary, pause=pause)
-    body = replace(body, no_canary=no_canary)
+    body = replace(
+        body, no_canary=no_canary, blank_fields=values.blank if values else (), allow_suspicious=allow_suspicious
+    )
     old_store.refuse_for_patterns(client, body.patterns.values())
-    generated = values.given_patterns if values else {}
-    write = Write(name, body, stored, generated, allows_empty=sources["allow_empty"])
-    report.before([write])
-    answer = client.send(routes.PATCH_SECRET, name, body)
-    times.note_resolved(name)
-    report.after([(write, answer)])
+    answer = allowing.send(lambda patch: client.send(routes.PATCH_SECRET, name, patch), body, _allowed(sources))
+    write_report.after(client, body, answer, values.given_patterns if values else {})
+    if stored is not None:
+        _warn_of_layout(stored, body)
     text = f"{effects.describe_outcome(answer)} ({_describe_patch(values, remove, change)})"
     with following.then_follow(client, [answer]):
         if values is not None:
             values.show(answer, text, as_json)
         else:
             answers.show(answer, as_json, text)
-        if body.fields:
-            _note_canary(client, write, answer, with_plan=not as_json)
+        if canary and body.fields:
+            _note_canary(client, answer, with_plan=not as_json)
+
+
+def _warn_of_layout(stored: Secret, body: requests.Patch) -> None:
+    before = {field.name for field in stored.fields}
+    settings = body.over(stored.over(NONE))
+    kept_fields = before - stored.reserved
+    removed = {field for field, value in body.fields.items() if value is None}
+    after = {*kept_fields, *body.fields, *settings.patterns, *settings.companions} - removed
+    write_report.warn(stored.name, write_notes.about_layout(before, after))
+
+
+def _allowed(sources: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the subcodes of the refusals that the user has waived."""
+    return (EMPTY_VALUE,) if sources["allow_empty"] else ()
 
 
 def _takes_values(sources: Mapping[str, Any], remove: Sequence[str], change: Attributes) -> bool:
@@ -290,21 +311,10 @@ def _keeps_all_values(stored: Secret, values: FieldValues, remove: Sequence[str]
 
 
 def _read_for_patch(client: Client, name: str, *, in_store: bool, is_checked: bool) -> Secret | None:
-    """Return the secret, or None if unknown. Raises ClientError unless only warnings depend on it."""
+    """Return the secret, or None if unknown. Raises ClientError."""
     if in_store:  # the request replaces all patterns, so the others must be known
         return answers.read_before_change(client, name)
-    if is_checked:
-        return _read_if_visible(client, name)
-    return write_warnings.read_for_put(client, name)
-
-
-def _named_fields(sources: dict[str, Any]) -> dict[str, None]:
-    """Return the fields of --field, with unknown sizes, if no other option names any."""
-    used_options = [option for option in NAMING_OPTIONS if sources[option]]
-    if used_options != ["fields"]:
-        return {}
-    # An invalid name may be a misplaced value, which no warning may quote.
-    return {field: None for field in sources["fields"] if names.is_field(field)}
+    return _read_if_visible(client, name) if is_checked else None
 
 
 def _require_generated_field(name: str, stored: Secret, change: Attributes) -> None:

@@ -3,12 +3,8 @@
 A time without a zone is refused: it would depend on where the command runs. A date is a whole day in UTC.
 
 `RECIPE` has the attributes that are rotation settings.
-
-Besides RFC 3339, a time can be written as `2027-01-31 13:00:00 +0100 CET`, `Sun, 31 Jan 2027 12:00:00 +0000`, `Sun Jan
-31 12:00:00 UTC 2027`, `Jan 31, 2027 12:00 UTC` or `Jan 31 12:00:00 2027 GMT`.
 """
 
-import contextlib
 import time
 from collections.abc import Callable
 from typing import Any, Final
@@ -16,13 +12,11 @@ from typing import Any, Final
 import click
 import msgspec
 
-from raftsafe.cli import habits, options
+from raftsafe.cli import option_forms, options
 from raftsafe.client import attributes, timestamps
 from raftsafe.model import durations
 from raftsafe.model.attributes import KEPT, RECIPE, Attributes
-from raftsafe.model.basic import milliseconds
 from raftsafe.sidecar.settings import duration
-from raftsafe.terminal import output
 
 NEVER: Final = "never"
 """The word that clears a time or another attribute."""
@@ -41,7 +35,6 @@ _HELP: Final = {
     "a workload has `raftsafe.io/verify`. Without a value, it means yes. Default: unchanged.",
 }
 _METAVARS: Final = {"applier": "NAMESPACE/SERVICEACCOUNT", "always_canary": "[yes|no]"}
-_RESOLVED_KEY: Final = "raftsafe.resolved_times"
 
 
 def is_duration(text: str) -> bool:
@@ -59,11 +52,7 @@ def parse(text: str, now: float, *, end: bool = False) -> int | None:
     nanoseconds = duration.nanoseconds(text)
     if nanoseconds is not None and nanoseconds <= _MAX_DURATION_NANOSECONDS:
         return round((now + nanoseconds / duration.SECOND) * 1000)
-    ms = None
-    with contextlib.suppress(ValueError, OverflowError):  # no such day
-        ms = timestamps.milliseconds(text)
-        if ms is None:
-            ms = attributes.parse_date(text, end=end)
+    ms = attributes.parse_time(text, end=end)
     if ms is None or ms < 0:
         raise ValueError(FORMAT_HINT)
     return ms
@@ -91,7 +80,7 @@ def parse_attribute(name: str, text: str, now: float) -> Any:
 
 def _parse_switch(text: str) -> bool:
     """Raises ValueError."""
-    is_on = habits.SWITCH_WORDS.get(text.lower())
+    is_on = option_forms.SWITCH_WORDS.get(text.lower())
     if is_on is None:
         raise ValueError("expected yes or no")
     return is_on
@@ -99,15 +88,15 @@ def _parse_switch(text: str) -> bool:
 
 def option_error(text: str, expected: str) -> click.BadParameter:
     """Build the error for an option whose time was refused. It says what is `expected`, unless the zone is at fault."""
-    problem = timestamps.zone_problem(text)
-    return click.BadParameter(f"the time {problem}; {timestamps.ZONE_HINT}" if problem else expected)
+    if timestamps.lacks_zone(text):
+        return click.BadParameter(f"the time has no time zone; {timestamps.ZONE_HINT}")
+    return click.BadParameter(expected)
 
 
 def _collect_attribute(ctx: click.Context, param: click.Parameter, text: str | None) -> None:
     """Parse one attribute option, and merge it into the command's `change` parameter.
 
-    `change` starts as KEPT, which changes no attribute. A time that was given as a duration or a date is recorded for
-    `note_resolved`. If a duration cannot be stored exactly, a note says how it was rounded.
+    `change` starts as KEPT, which changes no attribute.
     """
     change = ctx.params.setdefault("change", KEPT)
     name = str(param.name)
@@ -120,12 +109,6 @@ def _collect_attribute(ctx: click.Context, param: click.Parameter, text: str | N
             raise option_error(text, f"expected a time: {FORMAT_HINT}") from None
         raise click.BadParameter(str(error)) from None
     ctx.params["change"] = msgspec.structs.replace(change, **{name: value})
-    if value is None:
-        return
-    if attributes.is_time(name) and timestamps.milliseconds(text) is None:
-        ctx.meta.setdefault(_RESOLVED_KEY, {})[name] = value
-    if name in durations.ATTRIBUTES and milliseconds(value) * duration.UNITS["ms"] != duration.nanoseconds(text):
-        output.note(f"note: --{attributes.OPTION_NAMES[name]} is rounded up to {value}")
 
 
 def _attribute_option(name: str, word: str) -> Callable[[Any], Any]:
@@ -141,14 +124,3 @@ time_options = options.combine(
     *(_attribute_option(name, word) for name, word in attributes.OPTION_NAMES.items() if name != "applier")
 )
 """The same without --applier, for a command that declares that option itself."""
-
-
-def note_resolved(name: str) -> None:
-    """Print the exact times that the options' durations and dates resolved to, for the secret `name`.
-
-    The user can then see, for example, that 3m means minutes and that a date is in UTC.
-    """
-    resolved = click.get_current_context().meta.get(_RESOLVED_KEY, {})
-    for key, label in (("not_before_ms", "valid from"), ("expires_ms", "valid until")):
-        if key in resolved:
-            output.note(f"{name} is {label} {output.when(resolved[key])}")

@@ -46,7 +46,7 @@ def test_several_files_are_applied_as_one_change(safe, server, tmp_path):
     one.write_text("secrets: {a/b: {value: x}}")
     two.write_text('{"secrets": {"a/c": {"value": "y"}}}')
     again = safe("apply", "-f", "-", "-f", str(one), stdin=b"secrets: {a/b: {value: earlier}}")
-    assert "the last declaration is used" in again.error and server.node.store.get("a/b").version == 1
+    assert (again.code, len(server.node.store)) == (2, 0) and "a/b is declared twice" in again.error
     assert safe("apply", "-f", str(one), "-f", str(two)).code == 0
     assert server.node.value("a/b") == {"value": b"x"} and server.node.value("a/c") == {"value": b"y"}
 
@@ -91,7 +91,7 @@ def test_apply_imports_kubernetes_secrets(safe, server):
     both = {"apiVersion": "v1", "kind": "List", "items": [declare("b", user="me", empty=""), token]}
     result = safe("apply", "-f", "-", stdin=json.dumps(both).encode())
     assert result.code == 0 and server.node.value("a/b") == {"user": b"me", "empty": b""}, result.error
-    assert "a/t is skipped" in result.error and "safe grant a/b" in result.error and "hunter2" not in result.error
+    assert "a/t is skipped" in result.error and "hunter2" not in result.error
     assert safe("apply", "-f", "-", stdin=json.dumps(token).encode()).code == 0 and len(server.node.store) == 1
 
 
@@ -132,7 +132,7 @@ def test_dry_run_does_not_compare_values_without_read_permission(safe, server):
     for verbs, option in ((("create", "update"), "--dry-run"), (("get",), "--dry-run=client")):
         rights.update({user: {(verb, "safesecrets", "*", "*") for verb in verbs} for user in rights})
         result = safe("apply", option, "-f", "-", stdin=b"secrets: {a/b: {value: new}}")
-        assert result.code == 0 and "perhaps updated" in result.text and "raftsafe-revealer" in result.error
+        assert result.code == 0 and "perhaps updated" in result.text
     preview = safe("apply", "--dry-run", "-f", "-", stdin=b"secrets: {a/b: {value: new}}")
     assert preview.code == 0 and "the real run would be refused" in preview.error and "a/b" in preview.text
 

@@ -82,7 +82,7 @@ def test_write_that_would_be_reverted_is_refused_and_changes_nothing(git, safe):
     before = git.node.store.get(NAME)
     file = b"secrets: {shop/db: {fields: {pw: two}}}"
     for command, stdin in (
-        ("put shop/db --field pw", b"two"),
+        ("put shop/db --from-env-file -", b"pw=two"),
         ("patch shop/db --field pw", b"two"),
         ("patch shop/db --field extra --no-canary", b"two"),
         ("patch shop/db --remove key", b""),
@@ -209,3 +209,11 @@ def test_generated_value_returns_with_its_safesecret_or_its_field(git, canary, _
     assert "key" not in git.node.value(NAME)
     git.deploy(b"one", canary=canary, **spec)
     assert git.value("key") == key
+
+
+@at_both_levels
+def test_value_for_later_leaves_pods_the_present_one(git, _level):
+    git.deploy(b"present", grants=["web"])
+    before = git.node.store.get(NAME)
+    assert git.deploy(b"later", grants=["web"], notBefore="2098-01-01") == "False"
+    assert git.node.store.get(NAME) is before
