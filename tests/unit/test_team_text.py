@@ -170,7 +170,7 @@ class ApiWithoutNetwork(Api):
         owner = {"kind": self.texts.get("second owner kind", "Deployment"), "controller": True}
         owner["name"] = self.texts.get("second owner name", "web")
         metadata = {"resourceVersion": "1", "ownerReferences": [owner], "creationTimestamp": LONG_AGO}
-        return {"metadata": metadata, "spec": {"template": {}}, "status": {"allowed": True}}
+        return {"metadata": metadata, "spec": {"template": {"spec": {"containers": []}}}, "status": {"allowed": True}}
 
     def written(self, method):
         return [path for each, path, _ in self.requests if each == method]

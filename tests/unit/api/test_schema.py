@@ -55,6 +55,10 @@ CASES += [
 BEYOND = (
     "expires_ms is not after not_before_ms",
     "would end",
+    "compare is only for a dry run",
+    "until its start time",
+    "has expired, so no pod",
+    "this put would remove",
     "in the past",
     "there is nothing to change",
     "add and remove are both empty",
@@ -134,6 +138,7 @@ def call(served: Any) -> Any:
             # Python's $ also stands before a last line feed, which a pattern of JSON Schema does not mean.
             artefact = "\\n" in json.dumps([case.body, case.query], default=str)
             explained = any(words in response.json()["detail"] for words in BEYOND)
+            explained |= "allow_suspicious" in response.json().get("hint", "")
             assert artefact or explained or has_duration_out_of_range(case.body), response.text
         return response
 

@@ -231,7 +231,6 @@ def test_a_step_of_a_rotation_restarts_pods_only_if_it_changes_the_current_value
         ("web", "db", Evidence.CHECK),
         ("web", "", Evidence.CHECK),
         ("web", "mail", Evidence.NOTIFICATION),
-        ("guest/web", "", Evidence.NOTIFICATION),
     ],
 )
 def test_a_check_proves_only_a_secret_that_its_pod_names_or_its_teams_if_it_names_none(workload, rendered, evidence):

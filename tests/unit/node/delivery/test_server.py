@@ -84,7 +84,9 @@ async def test_two_hundred_sidecars_share_one_encoding(start_site, eventually, m
     began = site.clock.wall_ms()
     site.clock.wall_ms = lambda: began  # a frame is dropped when it has lain idle, or the clock was set back
     site.put("shop/db", b"1", grants=("*/*",))
-    clients = await asyncio.gather(*(site.join(f"ns{i % 20}/web", pod=f"pod-{i}") for i in range(200)))
+    clients = await asyncio.gather(
+        *(site.join(f"ns{i % 20}/web", pod=f"pod-{i}", want=("shop/db",)) for i in range(200))
+    )
     for client in clients:
         await client.until(lambda client=client: client.full)
         client.send(client.protocol.send(m.Receipt(2, client.versions(), "", 1)))

@@ -42,7 +42,7 @@ def test_loop_of_writes_without_their_canary_is_slowed_down(shop):
 def test_rollback_to_the_oldest_version_skips_the_pause(shop):
     for _ in range(12):
         shop.write("PUT", OTHER, fields={"value": "dHdv"})
-    roll_back(shop)
+    shop.write("POST", f"{OTHER}/rollback", to=1)
     assert shop.restarts()
 
 

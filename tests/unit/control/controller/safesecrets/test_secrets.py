@@ -139,5 +139,5 @@ def test_delivered_counts_the_live_pods_while_a_member_is_down(
     server.node.sidecars.add("api-0", {"shop/db": 1})
     server.node.sidecars.add("api-1", {}, connected=False)
     for lost, expected in ((False, (POLL_SECONDS, "1/2")), (True, (RESYNC_SECONDS, "1/1"))):
-        placed(api.cluster, machines.workload("api-2", "m2", lost))
+        placed(api.cluster, machines.workload("api-2", "m2", lost, SAFE_SECRETS="shop/db"))
         assert (reconciler.reconcile("shop/db"), api.cluster.read(*KEY)["status"]["delivered"]) == expected

@@ -45,7 +45,7 @@ def steps(action: Callable[[], object]) -> int:
 
 def assert_linear(build: Callable[[int], object], read: Callable[[object], object]) -> None:
     """Each further entry must cost as much as an earlier one. Differences leave out what every pod costs."""
-    read(build(2))  # imports
+    read(build(39))  # imports, and patterns that are compiled once
     small, medium, large = (steps(lambda each=each: read(each)) for each in map(build, (40, 80, 160)))
     assert large - medium <= 2.15 * (medium - small) + 100
 
