@@ -263,24 +263,30 @@ class Operations(Canaries):
         self.settle({})
 
     def replace(self, _name, node):
-        """A member gets a new disk, and its old one turns up while the new one is away."""
+        """A member gets a new disk, and its old one turns up while the new one is away.
+
+        The disks are only renamed. A move to another file system would copy them, and a copy joins as a new member.
+        """
         world, name = self.world, self.world.names[node]
         world.revive()
-        folder, aside = world.folders.node_data(name), world.folders.path / "aside"
+        folder = world.folders.node_data(name)
+        old, new = folder.with_name("old-disk"), folder.with_name("new-disk")
         world.kill(name)
-        shutil.copytree(folder, aside / "old")
+        folder.rename(old)
         world.wipe(name)
         world.revive()
+        # A learner is ready too, while the old disk may still be the voter.
+        until(lambda: not any(one["learners"] for one in statuses(world).values()), "the new disk to become a voter")
         member = statuses(world)[name]["member"]
         world.kill(name)
         world.typed.append(f"# {name} is replaced, and its old disk comes back")
-        shutil.move(folder, aside / "new")
-        shutil.move(aside / "old", folder)
+        folder.rename(new)
+        old.rename(folder)
         world.restart(name)
         world.node(name).should_run = False
         until(lambda: name not in world.running(), "the replaced member to stop")
         shutil.rmtree(folder)
-        shutil.move(aside / "new", folder)
+        new.rename(folder)
         world.revive()
         require(statuses(world)[name]["member"] == member, "state", f"the replacement of {name} was displaced")
         self.seen["replace"] += 1
