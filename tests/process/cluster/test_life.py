@@ -5,6 +5,7 @@ This finds bugs in those tests before they run on a real cluster. It omits the t
 """
 
 import contextlib
+import json
 import os
 import subprocess
 import sys
@@ -16,7 +17,7 @@ from typing import Any
 
 import pytest
 
-from raftsafe.dev import programs
+from raftsafe.dev import issuer, programs
 from raftsafe.dev.harness import DevCluster, Options
 from raftsafe.install import installation
 
@@ -25,7 +26,7 @@ from ...e2e import test_life as life
 from ...e2e.documents import APP, STORE, is_ready
 from ...e2e.driver import Driver
 from ...e2e.steps import uninstalls_completely
-from ...fakes.apiserver import ApiServer
+from ...fakes.apiserver import ApiServer, parse_path
 from ...fakes.cluster import Cluster, Document, Refusal
 from ...fakes.kubelet import Kubelet, admitted, process
 from .machine import Machine, Pod
@@ -62,6 +63,19 @@ class Workloads(Machine):
             command = [*programs.command("safe"), *command[1:]]
         done = subprocess.run(command, env=env, capture_output=True, check=False)
         return done.stdout + done.stderr
+
+
+class Objects(Cluster):
+    """Like an API server, it creates no ConfigMap in a deleted namespace. Here, safe-control outlives its own."""
+
+    def create(self, group: str, plural: str, namespace: str, document: Document) -> Document:
+        if plural != "configmaps":
+            return super().create(group, plural, namespace, document)
+        with self.changed:
+            changes = [kind for _, kind, key, _ in self.history if key == ("", "namespaces", "", namespace)]
+            if changes[-1:] == ["DELETED"]:
+                raise Refusal(404, f'namespaces "{namespace}" not found')
+            return super().create(group, plural, namespace, document)
 
 
 class Controllers:
@@ -129,11 +143,12 @@ class Controllers:
 @pytest.fixture
 def driver(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Driver]:
     """What is looked at before an installation is tried in tests/unit/e2e."""
+    objects = Objects()
+    _serve_safesecrets_to_nodes(objects, monkeypatch)
     with (
         contextlib.ExitStack() as closing,
         DevCluster(Options(workloads=0, port=0, private=True, restart=False)) as dev,
     ):
-        objects = Cluster()
         objects.admission = lambda plural, document: admitted(STORE, plural, document)
         api = ApiServer(tmp_path, objects)
         closing.callback(api.stop)
@@ -152,7 +167,10 @@ def driver(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Driver]:
         published["data"]["ca.crt"] = dev.folders.ca_file.read_text()
         objects.put("", "configmaps", published)
         closing.callback(_control(dev, api, tmp_path).terminate)
-        user = api.certificate("cluster-admin")
+        user = {"token": "token-of-cluster-admin"}
+        api.tokens[user["token"]] = "cluster-admin"
+        dev.issuer.api.add_user(user["token"], "cluster-admin")
+        dev.issuer.api.bind("raftsafe-revealer", "cluster-admin")
         for name in [name for name in os.environ if name.startswith("SAFE_")]:
             monkeypatch.delenv(name)
         monkeypatch.setenv("KUBECONFIG", str(api.kubeconfig("kubeconfig", user)))
@@ -164,6 +182,21 @@ def driver(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Driver]:
         found.storage = hands.storage.Storage(("--ephemeral",), 0, "none")
         yield found
         assert kubelet.problems == []
+
+
+def _serve_safesecrets_to_nodes(objects: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The nodes' API server is the development issuer, which has no SafeSecrets of its own."""
+    serve_others = issuer._Handler.do_GET
+
+    def serve(handler: Any) -> None:
+        if "/safesecrets/" not in handler.path:
+            serve_others(handler)
+            return
+        group, namespace, plural, name, _ = parse_path(handler.path)
+        found = objects.read(group, plural, namespace, name)
+        handler._respond(200 if found else 404, json.dumps(found or {"kind": "Status", "reason": "NotFound"}).encode())
+
+    monkeypatch.setattr(issuer._Handler, "do_GET", serve)
 
 
 def _apply_each(driver: Driver, documents: list[Document]) -> None:
