@@ -54,7 +54,7 @@ def test_the_socket_needs_no_token_and_is_written_down(cluster: DevCluster) -> N
     def audited() -> list[dict]:
         return [json.loads(line) for line in log.read_text().splitlines() if '"pay/emergency"' in line]
 
-    assert poll(lambda: [line["event"] for line in audited()] == ["admin.secret.get", "admin.secret.put"]), audited()
+    assert poll(lambda: [line["event"] for line in audited()] == ["admin.secret.put"]), audited()
     assert all(re.fullmatch(r"socket:safe-0:uid:\d+", line["subject"]) for line in audited())
 
 

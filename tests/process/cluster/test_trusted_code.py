@@ -105,7 +105,7 @@ def test_page_names_every_module_that_holds_a_value(trace, tmp_path: Path, memor
         safe("backup", "keygen", str(tmp_path / "recovery.key"))
         safe("backup", "save", backup)
         safe("backup", "verify", backup, "--recovery-key", str(tmp_path / "recovery.key"))
-        safe("put", "demo/applied", stdin=b"another value")
+        safe("patch", "demo/applied", "--field", "typed", stdin=b"another value")
         safe("backup", "restore", backup, "--replace", "--yes")
     one_of_each_stage = {
         "node/raftsafe/node/writes/put_builder.py",
