@@ -63,7 +63,7 @@ def refuse_reverted(services: Services, command: commands.Command, specs: dict[s
         if before is None or declared is None:
             continue
         if part := reverts.reverted_part(declared, before, changed[name], decrypt, is_emergency=is_emergency):
-            raise _refusal(name, part, has_sealed_values=bool(declared.values))
+            raise _refusal(name, part, list(declared.values))
 
 
 def _decrypt(services: Services, record: Record) -> reverts.Fields:
@@ -83,9 +83,11 @@ def _unseal(services: Services, name: str, spec: Document) -> reverts.Declaratio
     return reverts.Declaration(spec, values)
 
 
-def _refusal(name: str, part: str, *, has_sealed_values: bool) -> Rejected:
+def _refusal(name: str, part: str, sealed_fields: list[str]) -> Rejected:
     secret = shell.names(name)
-    replace_value = f"safe patch {secret} --no-canary" if has_sealed_values else f"safe rotate {secret} --now"
+    field = shell.names(*sealed_fields) if len(sealed_fields) == 1 else "FIELD"
+    patch = f"safe patch {secret} --field {field} --no-canary"
+    replace_value = patch if sealed_fields else f"safe rotate {secret} --now"
     remove = f"kubectl delete safesecret --cascade=orphan -n {shell.names(*name.split('/'))}"
     return Rejected(
         f"the SafeSecret {name} declares this secret, and would revert {part}",

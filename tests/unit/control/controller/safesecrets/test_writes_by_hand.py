@@ -101,6 +101,16 @@ def test_write_that_would_be_reverted_is_refused_and_changes_nothing(git, safe):
         assert git.node.store.get(NAME) == before, command
 
 
+@pytest.mark.parametrize("generate", [{}, GENERATE])
+def test_emergency_command_of_the_hint_works(git, safe, generate):
+    git.deploy(b"leaked", generate=generate)
+    refused = safe("patch", NAME, "--field", "pw", stdin=b"fresh")
+    _, *suggested = refused.error.split("`")[1].split()
+    done = safe(*suggested, stdin=b"fresh")
+    assert done.code == 0, done.error
+    assert git.value() == b"fresh"
+
+
 @pytest.mark.parametrize("namespace", ["shop", "other"])
 def test_large_file_is_refused_for_one_declared_secret(git, safe, namespace):
     def apply(value):
