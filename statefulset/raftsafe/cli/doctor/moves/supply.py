@@ -90,6 +90,9 @@ def secrets(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             yield from _check_secret(scene, workload, name, need)
         for volume in workload.plan.volumes.values() if workload.plan else ():
             yield from _missing_sub_paths(scene, workload, volume)
+    if not checked and not scene.manifests:  # other live workloads may name secrets, but are not among `workloads`
+        yield Finding("secrets", "ok", "no workload that has moved or is not ready requests a secret by name")
+        return
     what = f"in the store and granted, with the needed keys: {few(sorted(checked))} (values are not compared)"
     note = f"{few(sorted(checked))} in the store and granted" if checked else "none is requested by name"
     yield Finding("secrets", "ok", what if checked else "no secret is requested by name", note=note)

@@ -159,6 +159,12 @@ def test_what_was_not_read_is_never_ok():
     assert [each.level for each in findings if each.check in ("egress", "references")] == ["skipped", "skipped"]
 
 
+def test_ready_workload_that_names_a_secret_is_not_said_to_name_none():
+    ready = WEB.replace("raftsafe.io/replace-secrets", "raftsafe.io/secrets")
+    [finding] = (each for each in examine(live=ready, **ORIGINAL) if each.check == "secrets")
+    assert finding.level == "ok" and not finding.note and "not ready" in finding.what
+
+
 def test_live_workloads_only_warn():
     written = {"shop/db": LiveSecret(1, Writer("cert-manager", is_controller=True))}
     said = problems(live=NO_COMMAND + NIGHTLY, live_secrets=written)
