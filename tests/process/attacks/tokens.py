@@ -136,11 +136,15 @@ def replayed_after_revoke(world: World) -> str:
     )
 
 
+_ACCOUNT = {"namespace": "bank", "serviceaccount": {"name": "teller", "uid": "u"}}
+OF_A_POD = {"kubernetes.io": _ACCOUNT | {"pod": {"name": "p", "uid": "u"}}}
+"""Without it, a token is refused before its issuer is looked at."""
+
 ATTACKS = [
     *(Attack(f"token: {name}", "delivery", code, _delivery(make)) for name, (make, code) in FORGED.items()),
     *(Attack(f"token: {name}", "admin", f"401 {code}", _admin(make)) for name, (make, code) in FORGED.items()),
     Attack("token: another issuer", "delivery", "token_issuer",
-           lambda w: w.hello(signed(w, w.claims(iss="https://127.0.0.2:1")), SECRET)),
+           lambda w: w.hello(signed(w, w.claims(iss="https://127.0.0.2:1", **OF_A_POD)), SECRET)),
     Attack("token: another issuer", "admin", "401 token_rejected",
            lambda w: w.http("GET", "/v1/status", signed(w, w.claims(ADMIN_AUDIENCE, iss="https://127.0.0.2:1")))),
     Attack("token: larger than 16 KiB", "delivery", "token_malformed|closed", oversized_delivery),

@@ -121,13 +121,17 @@ def short(answer: object) -> str:
     return json.dumps(answer)[:200]
 
 
+_REMOVED = {"pods", "left_out"}
+"""The keys of an explanation that counted pods without room for another namespace's secret. See the changelog."""
+
+
 def contains(found: Any, wanted: Any, field: str = "") -> bool:
     """A later version may say more, and reword a hint, which is meant for people. The rest stays as it was."""
     if field == "hint":
         return isinstance(found, str) and bool(found) == bool(wanted)
     if isinstance(wanted, dict):
         return isinstance(found, dict) and all(
-            key in found and contains(found[key], wanted[key], key) for key in wanted
+            key in found and contains(found[key], wanted[key], key) for key in wanted.keys() - _REMOVED
         )
     if isinstance(wanted, list):
         return isinstance(found, list) and len(found) == len(wanted) and all(map(contains, found, wanted, strict=True))

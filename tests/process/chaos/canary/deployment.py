@@ -124,7 +124,7 @@ class Deployment:
         (role,) = (each for each in roles if each["metadata"]["name"] == RESTART_ROLE)
         self._nodes_api.roles[RESTART_ROLE] = role["rules"]
         self._nodes_api.bind(RESTART_ROLE, f"system:serviceaccount:{CONTROL.replace('/', ':')}")
-        template = {"metadata": {"annotations": {"raftsafe.io/notify": "restart"}}}
+        template = {"metadata": {"annotations": {"raftsafe.io/notify": "restart"}}, "spec": {"containers": []}}
         spec = {"replicas": REPLICAS, "template": template}
         self._objects.put("apps", "deployments", {"metadata": {"namespace": NAMESPACE, "name": NAME}, "spec": spec})
 
