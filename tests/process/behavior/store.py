@@ -44,7 +44,8 @@ NOTHING: Final = Outcome(0, {}, {}, [], False, False, {}, "")
 
 
 class Store(Cluster):
-    rendered = "all.json=json:"
+    # The marker must not count toward a quota of demo, and a pod gets another namespace's secret only by name.
+    rendered = f"all.json=json:\nmarker.json=json:{MARKER}"
 
     def __init__(self, source: Path, folder: Path) -> None:
         """`source` has the files of the commit."""
@@ -68,8 +69,7 @@ class Store(Cluster):
         self._api = Client(self.access())
         self._closing.callback(self._api.close)
         for pod, namespace in PODS.items():
-            # The marker must not count toward a quota of demo, and a pod gets another namespace's secret only by name.
-            self.add_workload(pod, namespace=namespace, settings={"SAFE_RENDER": f"marker.json=json:{MARKER}"})
+            self.add_workload(pod, namespace=namespace, settings={"SAFE_RENDER": self.rendered})
         self._wait_for_pods()
 
     def begin_script(self) -> None:
