@@ -34,7 +34,7 @@ spec:
       containers:
         - name: web
           # Any image works. This one is already in the cluster.
-          image: localhost/raftsafe/node:0.11.0
+          image: localhost/raftsafe/node:0.12.0
           command: [sleep, infinity]
           resources:
             requests: {cpu: 10m, memory: 32Mi}

@@ -1,4 +1,4 @@
-# A tag such as v0.11.0 makes a release. `python -m raftsafe.install.release` does the work, and `tox run -e release` rehearses
+# A tag such as v0.12.0 makes a release. `python -m raftsafe.install.release` does the work, and `tox run -e release` rehearses
 # it. See .github/CONTRIBUTING.md, "Making a release".
 name: release
 on:

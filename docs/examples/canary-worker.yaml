@@ -18,7 +18,7 @@ spec:
       terminationGracePeriodSeconds: 1
       initContainers:
         - name: check-key
-          image: localhost/raftsafe/node:0.11.0
+          image: localhost/raftsafe/node:0.12.0
           resources:
             requests: {cpu: 10m, memory: 32Mi}
             limits: {memory: 256Mi}
@@ -36,7 +36,7 @@ spec:
                 secretKeyRef: {name: payments, key: value}
       containers:
         - name: worker
-          image: localhost/raftsafe/node:0.11.0
+          image: localhost/raftsafe/node:0.12.0
           resources:
             requests: {cpu: 10m, memory: 32Mi}
             limits: {memory: 256Mi}

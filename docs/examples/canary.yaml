@@ -27,7 +27,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: web
-          image: localhost/raftsafe/node:0.11.0
+          image: localhost/raftsafe/node:0.12.0
           resources:
             requests: {cpu: 10m, memory: 32Mi}
             limits: {memory: 256Mi}
@@ -89,7 +89,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: payments
-          image: localhost/raftsafe/node:0.11.0
+          image: localhost/raftsafe/node:0.12.0
           resources:
             requests: {cpu: 10m, memory: 32Mi}
             limits: {memory: 256Mi}

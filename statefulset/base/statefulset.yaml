@@ -96,7 +96,7 @@ spec:
       initContainers:
         # Creates the store's identity once for all pods, or fetches the existing one, into memory.
         - name: identity
-          image: localhost/raftsafe/node:0.11.0
+          image: localhost/raftsafe/node:0.12.0
           imagePullPolicy: IfNotPresent
           command: [safe-control, identity]
           env:
@@ -135,7 +135,7 @@ spec:
               readOnly: true
       containers:
         - name: node
-          image: localhost/raftsafe/node:0.11.0
+          image: localhost/raftsafe/node:0.12.0
           imagePullPolicy: IfNotPresent
           env:
             - name: SAFE_NAME

@@ -15,7 +15,7 @@ APP = os.environ.get("RAFTSAFE_E2E_NAMESPACE", "raftsafe-e2e")
 LAB = f"{APP}-lab"
 """The namespace of a second team."""
 IMAGES = {
-    name: os.environ.get(f"RAFTSAFE_{name.upper()}_IMAGE") or f"localhost/raftsafe/{name}:0.11.0"
+    name: os.environ.get(f"RAFTSAFE_{name.upper()}_IMAGE") or f"localhost/raftsafe/{name}:0.12.0"
     for name in ("node", "control", "sidecar")
 }
 

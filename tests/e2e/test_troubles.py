@@ -82,9 +82,9 @@ def test_a_wrong_image_is_corrected_by_applying_again(driver: Driver) -> None:
     (nodes,) = (each for each in installation(*driver.storage.options) if each["kind"] == "StatefulSet")
     pod = nodes["spec"]["template"]["spec"]
     for container in (*pod["initContainers"], *pod["containers"]):
-        container["image"] = "localhost/raftsafe/nodd:0.11.0"
+        container["image"] = "localhost/raftsafe/nodd:0.12.0"
     driver.apply(nodes)
-    noticed(driver, "localhost/raftsafe/nodd:0.11.0")
+    noticed(driver, "localhost/raftsafe/nodd:0.12.0")
     driver.install(installation(*driver.storage.options))
     driver.wait_ready(3)
     healed(driver)
@@ -97,7 +97,7 @@ def test_an_update_waits_for_a_broken_member_and_then_repairs_it(driver: Driver)
     driver.api.patch(CONTROL, {"spec": {"replicas": 0}})
     driver.until(lambda: not list(driver.api.items(PODS, labelSelector=CONTROL_SELECTOR)), "safe-control is gone")
     broken = driver.pods()["safe-0"]["spec"]["containers"]
-    broken[0]["image"] = "localhost/raftsafe/nodd:0.11.0"
+    broken[0]["image"] = "localhost/raftsafe/nodd:0.12.0"
     driver.api.patch(f"{PODS}/safe-0", {"spec": {"containers": broken}})
     driver.until(lambda: not is_ready(driver.pods()["safe-0"]), "safe-0 is not ready")
 

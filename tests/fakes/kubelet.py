@@ -25,7 +25,7 @@ from .cluster import Document, Refusal
 
 FINALIZER = "tests/kubelet"
 LABELS = {"app.kubernetes.io/name": "raftsafe", "app.kubernetes.io/component": "node"}
-INJECTOR = InjectorSettings("localhost/raftsafe/sidecar:0.11.0", "safe-delivery.raftsafe.svc:8400")
+INJECTOR = InjectorSettings("localhost/raftsafe/sidecar:0.12.0", "safe-delivery.raftsafe.svc:8400")
 TURN = 0.02
 """Seconds between polls of the processes."""
 

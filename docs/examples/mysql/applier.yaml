@@ -22,7 +22,7 @@ spec:
       securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: applier
-          image: localhost/raftsafe/applier:0.11.0
+          image: localhost/raftsafe/applier:0.12.0
           env:
             - {name: MYSQL_HOST, value: database}
             - {name: TLS_MODE, value: verify-full}

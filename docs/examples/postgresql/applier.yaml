@@ -22,7 +22,7 @@ spec:
       securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: applier
-          image: localhost/raftsafe/applier:0.11.0
+          image: localhost/raftsafe/applier:0.12.0
           env:
             - {name: PGHOST, value: database}
             - {name: PGDATABASE, value: shop}

@@ -22,7 +22,7 @@ spec:
       securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: applier
-          image: localhost/raftsafe/applier:0.11.0
+          image: localhost/raftsafe/applier:0.12.0
           env:
             - {name: REDIS_HOSTS, value: database}
             - {name: TLS_MODE, value: insecure}  # the sample database has no TLS

@@ -52,7 +52,7 @@ STABLE_STREAM_SECONDS: Final = 1.0
 """If a stream that lasted this long breaks, another node is dialed without backoff. A shorter stream keeps the backoff,
 or a node that crashes on this HELLO would be dialed in a tight loop.
 """
-AGENT: Final = "safe-sidecar/0.11.0"
+AGENT: Final = "safe-sidecar/0.12.0"
 
 
 class Phase(enum.Enum):

@@ -88,7 +88,7 @@ spec:
           tolerationSeconds: 20
       containers:
         - name: control
-          image: localhost/raftsafe/control:0.11.0
+          image: localhost/raftsafe/control:0.12.0
           imagePullPolicy: IfNotPresent
           command: [safe-control, run]
           env:
@@ -101,7 +101,7 @@ spec:
                 fieldRef:
                   fieldPath: metadata.namespace
             - name: SAFE_SIDECAR_IMAGE
-              value: localhost/raftsafe/sidecar:0.11.0
+              value: localhost/raftsafe/sidecar:0.12.0
             # How long a Kubernetes node must be down before its member gets a new pod and volume; "off" for never.
             - name: SAFE_REPLACE_AFTER
               value: 15m

@@ -61,7 +61,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: backup
-              image: localhost/raftsafe/node:0.11.0
+              image: localhost/raftsafe/node:0.12.0
               imagePullPolicy: IfNotPresent
               command: [safe, backup, save, --into, /backups, --verify, --keep, "14", --timeout, "300"]
               env:

@@ -176,7 +176,7 @@ def _check_namespace(namespace: str) -> None:
 
 def _check_image(option: str, image: str | None) -> None:
     if image is not None and (len(image) > MAX_IMAGE_LENGTH or not IMAGE.fullmatch(image)):
-        raise ManifestError(f"{option} must be an image name, for example registry.example/raftsafe/node:0.11.0")
+        raise ManifestError(f"{option} must be an image name, for example registry.example/raftsafe/node:0.12.0")
 
 
 def _check_monitoring(account: str | None, monitor_labels: tuple[str, ...]) -> None:

@@ -41,7 +41,7 @@ def valid(document: Document, version: str = "v1", kind: str = "") -> None:
 
 def injected(pod: Document) -> Document:
     request = {"uid": "1", "kind": {"kind": "Pod"}, "operation": "CREATE", "namespace": "shop", "object": pod}
-    injector = InjectorSettings("localhost/raftsafe/sidecar:0.11.0", "safe-delivery.raftsafe.svc:8400")
+    injector = InjectorSettings("localhost/raftsafe/sidecar:0.12.0", "safe-delivery.raftsafe.svc:8400")
     answer = review({"apiVersion": "admission.k8s.io/v1", "request": request}, injector, "raftsafe")["response"]
     assert answer["allowed"], answer
     made: Document = jsonpatch.apply_patch(pod, json.loads(base64.b64decode(answer["patch"])))
@@ -88,7 +88,7 @@ def test_what_a_chaos_run_makes_is_valid_and_restricted() -> None:
     workspace = resources.new_workspace("x1", 2, 1, 60.0)
     where = {"tolerations": [{"operator": "Exists"}]}
     store = StoreTarget(
-        "raftsafe", ("safe-0", "safe-1", "safe-2"), "localhost/raftsafe/node:0.11.0", "Never", where, True
+        "raftsafe", ("safe-0", "safe-1", "safe-2"), "localhost/raftsafe/node:0.12.0", "Never", where, True
     )
     valid(resources.namespace(workspace))
     for _, document in resources.other_objects(workspace, "a certificate"):

@@ -218,7 +218,7 @@ def _control(dev: DevCluster, api: ApiServer, folder: Path) -> subprocess.Popen[
         "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
         "SAFE_NAME": "safe-control-0",
         "SAFE_NAMESPACE": STORE,
-        "SAFE_SIDECAR_IMAGE": "localhost/raftsafe/sidecar:0.11.0",
+        "SAFE_SIDECAR_IMAGE": "localhost/raftsafe/sidecar:0.12.0",
         "SAFE_SERVER": dev.servers()[0],
         "SAFE_SERVER_TEMPLATE": dev.servers()[0],
         "SAFE_CA_FILE": str(dev.folders.ca_file),

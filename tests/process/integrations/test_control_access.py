@@ -40,7 +40,7 @@ class Replica:
             "SAFE_ACCOUNT_DIR": str(self.folder),
             "SAFE_NAME": name,
             "SAFE_NAMESPACE": "raftsafe",
-            "SAFE_SIDECAR_IMAGE": "localhost/raftsafe/sidecar:0.11.0",
+            "SAFE_SIDECAR_IMAGE": "localhost/raftsafe/sidecar:0.12.0",
             "SAFE_SERVER": f"https://{HOST}:{store}",
             "SAFE_SERVER_TEMPLATE": f"https://{HOST}:{store}",
             "SAFE_CA_FILE": str(plane.ca_file),

@@ -55,7 +55,7 @@ def test_the_sidecar_image_is_gone_from_the_registry(cluster):
         cluster.deliver(cluster.retype)
         remedy = cluster.doctor_names_first("sidecars", image)
         (reinstall,) = (each for each in commands(remedy) if "--sidecar-image" in each)
-        cluster.type(reinstall.replace("IMAGE", "mirror.example/sidecar:0.11.0"))
+        cluster.type(reinstall.replace("IMAGE", "mirror.example/sidecar:0.12.0"))
         cluster.type("kubectl -n raftsafe rollout status deployment/safe-control")
         cluster.type(*commands(cluster.doctor_names_first("sidecars", "shop/waiting")))
         cluster.works()

@@ -1,5 +1,5 @@
 # safe-applier, with the drivers for PostgreSQL, MySQL and Redis. It runs in the namespace of a team that rotates a login.
-# From the repository's root: buildah bud -f statefulset/raftsafe/install/images/applier.Dockerfile -t localhost/raftsafe/applier:0.11.0 .
+# From the repository's root: buildah bud -f statefulset/raftsafe/install/images/applier.Dockerfile -t localhost/raftsafe/applier:0.12.0 .
 ARG BASE=docker.io/library/debian:trixie-slim@sha256:d7e12182ce18b85b93007c1dedf31f2d29e01ccf3182cc4017c709b6259bc132
 
 # The lines up to "AS build" are the same in all images, so that they share the layer with Debian and Python.
@@ -42,7 +42,7 @@ COPY --from=libpq /libpq /image
 RUN mkdir /image/opt && mv /opt/raftsafe /image/opt
 
 FROM system
-ARG VERSION=0.11.0
+ARG VERSION=0.12.0
 LABEL org.opencontainers.image.title="raftsafe applier" \
       org.opencontainers.image.description="Makes PostgreSQL, MySQL, MariaDB or Redis accept the logins in a secret" \
       org.opencontainers.image.licenses="Apache-2.0 AND LGPL-3.0-only" \

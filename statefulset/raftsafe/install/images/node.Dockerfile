@@ -1,5 +1,5 @@
 # A node, its init container, and the `safe` command for `kubectl exec`.
-# From the repository's root: buildah bud -f statefulset/raftsafe/install/images/node.Dockerfile -t localhost/raftsafe/node:0.11.0 .
+# From the repository's root: buildah bud -f statefulset/raftsafe/install/images/node.Dockerfile -t localhost/raftsafe/node:0.12.0 .
 ARG BASE=docker.io/library/debian:trixie-slim@sha256:d7e12182ce18b85b93007c1dedf31f2d29e01ccf3182cc4017c709b6259bc132
 
 # The lines up to "AS build" are the same in all images, so that they share the layer with Debian and Python.
@@ -34,7 +34,7 @@ RUN mkdir docs && tools/bin/pip wheel -q --no-cache-dir --no-deps --no-build-iso
  && /opt/raftsafe/bin/python -B -P statefulset/raftsafe/install/images/bytecode
 
 FROM system
-ARG VERSION=0.11.0
+ARG VERSION=0.12.0
 LABEL org.opencontainers.image.title="raftsafe node" \
       org.opencontainers.image.description="One node of a raftsafe secrets store" \
       org.opencontainers.image.licenses="Apache-2.0" \

@@ -1,5 +1,5 @@
 # The sidecar, which runs in every pod with secrets. It has only msgpack, uvloop, and Jinja2 for templates.
-# From the repository's root: buildah bud -f statefulset/raftsafe/install/images/sidecar.Dockerfile -t localhost/raftsafe/sidecar:0.11.0 .
+# From the repository's root: buildah bud -f statefulset/raftsafe/install/images/sidecar.Dockerfile -t localhost/raftsafe/sidecar:0.12.0 .
 ARG BASE=docker.io/library/debian:trixie-slim@sha256:d7e12182ce18b85b93007c1dedf31f2d29e01ccf3182cc4017c709b6259bc132
 
 # The lines up to "AS build" are the same in all images, so that they share the layer with Debian and Python.
@@ -44,7 +44,7 @@ RUN mkdir docs && tools/bin/pip wheel -q --no-cache-dir --no-deps --no-build-iso
 COPY --from=launcher /launcher /opt/raftsafe
 
 FROM system
-ARG VERSION=0.11.0
+ARG VERSION=0.12.0
 LABEL org.opencontainers.image.title="raftsafe sidecar" \
       org.opencontainers.image.description="Receives secrets from a raftsafe store and keeps them as files in memory" \
       org.opencontainers.image.licenses="Apache-2.0" \

@@ -34,7 +34,7 @@ class Control:
             **env,
             "SAFE_NAME": name,
             "SAFE_NAMESPACE": "raftsafe",
-            "SAFE_SIDECAR_IMAGE": "localhost/raftsafe/sidecar:0.11.0",
+            "SAFE_SIDECAR_IMAGE": "localhost/raftsafe/sidecar:0.12.0",
             "SAFE_SERVER": store.url,
             "SAFE_SERVER_TEMPLATE": store.url,
             "SAFE_CA_FILE": str(folder / "ca.crt"),

@@ -155,7 +155,7 @@ def test_the_api_server_can_call_the_webhook(working):
     with urllib.request.urlopen(asked, context=context, timeout=30) as answer:
         response = json.load(answer)["response"]
     assert response["allowed"] and response["uid"] == "u"
-    assert "localhost/raftsafe/sidecar:0.11.0" in base64.b64decode(response["patch"]).decode()
+    assert "localhost/raftsafe/sidecar:0.12.0" in base64.b64decode(response["patch"]).decode()
 
 
 def test_replicas_agree_on_a_new_ca_after_its_secret_is_deleted(api, control):

@@ -10,7 +10,7 @@ import jsonpatch
 from raftsafe.control.injector.admission import review
 from raftsafe.control.injector.patch import InjectorSettings
 
-INJECTOR = InjectorSettings(image="raftsafe/sidecar:0.11.0", nodes="safe.raftsafe.svc:8400")
+INJECTOR = InjectorSettings(image="raftsafe/sidecar:0.12.0", nodes="safe.raftsafe.svc:8400")
 
 
 def pod(annotations: dict[str, str] | None = None, **spec: Any) -> dict[str, Any]:
