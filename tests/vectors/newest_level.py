@@ -1,5 +1,6 @@
 """Uses everything that the newest storage level adds. Rewrite this module for a new level."""
 
+import base64
 from typing import Any
 
 from msgspec.structs import replace
@@ -215,6 +216,8 @@ def use_newest_level(node: NodeRecorder, prefix: str) -> None:
 
     node.put(f"{secret}-passed-earlier", b"test, untried", always_canary=True, no_canary=True)
     node.put(f"{secret}-exempt", b"test, exempt", always_canary=False)
+    copy = {"name": f"{secret}-imported", "fields": {"value": base64.b64encode(b"test").decode()}, "imported": True}
+    node.request("POST", "/v1/apply", {"secrets": [copy]})
     node.request("PATCH", f"/v1/secrets/{secret}-promoted", {"promote": True})
     node.put(f"{secret}-replaced", b"test, the second on trial", canary=True)
     node.request("POST", f"/v1/secrets/{secret}-replaced/undo", {"why": "test"})

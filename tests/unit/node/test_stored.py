@@ -28,6 +28,8 @@ from raftsafe.model.levels import LOWEST_WRITABLE, Level
 from raftsafe.node.backup.header import RECOVERY_KEY, StoreKeys
 from raftsafe.node.backup.reader import BackupReader
 from raftsafe.node.crypto import encrypted_identity, identity
+from raftsafe.node.raft import origin
+from raftsafe.node.settings import Address, Settings
 from raftsafe.node.store.command_bytes import decode, encode
 from raftsafe.node.store.levels import NEWEST, RELEASES
 from raftsafe.node.store.records import Limits
@@ -84,6 +86,17 @@ def test_an_encrypted_identity_is_read_and_written_as_it_was(tmp_path: Path) -> 
     found = encrypted_identity.read(secret["kms.json"].encode())
     assert found.decrypt(bytes.fromhex(secret["key"])) == wanted.files() and wanted.kms
     assert (found.file().decode(), found.label) == (secret["kms.json"], encrypted_identity.Label.of(wanted))
+
+
+def test_the_origin_of_a_volume_is_read(tmp_path: Path) -> None:
+    """A record that cannot be read raises no error, so a restored copy would pass as the original."""
+    folder = unpacked("store_v17/with-snapshot", tmp_path)
+    member = vector("store_v17/expected.json")["stores"]["with-snapshot"]["raft"]["member"]
+    peers = {"safe-0": Address("127.0.0.1", 8300)}
+    settings = Settings(name="safe-0", peers=peers, data_dir=folder / "data", identity_dir=folder / "identity")
+    found = origin.read(settings, member, store=member)  # a store is named after its first member
+    assert found.term_starts == ((1, 2), (2, 12), (3, 49))
+    assert (found.diverged, found.claim, found.created_ns) == ((), "", 1799457081181319844)
 
 
 def test_every_stored_version_decrypts(case: tuple[Opened, Any]) -> None:
