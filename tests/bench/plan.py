@@ -42,36 +42,6 @@ CALLERS = 64
 
 
 @dataclasses.dataclass(frozen=True)
-class DeliveryPlan:
-    """Counts, and times in seconds. `sidecars`: real processes of row swap; `thousand`: sidecars of that
-    row; `updates`: of one sidecar before its memory is looked at; `polled`: how long the poller is watched."""
-
-    repetitions: int = 3
-    rotations: int = 30
-    warm_up: int = 5
-    sidecars: int = 100
-    thousand: int = 1000
-    turns: int = 5
-    polled: float = 45.0
-    updates: int = 3600
-    idle: float = 20.0
-
-
-DELIVERY: DeliveryPlan = DeliveryPlan()
-DELIVERY_QUICK = DeliveryPlan(
-    repetitions=2,
-    rotations=8,
-    warm_up=2,
-    sidecars=10,
-    thousand=60,
-    turns=2,
-    polled=22.0,
-    updates=200,
-    idle=5.0,
-)
-
-
-@dataclasses.dataclass(frozen=True)
 class FootprintPlan:
     """Counts, and times in seconds. `settle`: until a process that was started has come to rest; `idle`: how long it is
     watched then; `commands`: how often each command runs; `safe`: the path of the `safe` to measure, if it is not

@@ -45,6 +45,5 @@ SUITES: Final = (
     Suite("lowest"),
     Suite("benchmarks", installers=(LAB,)),
     *(Suite(f"bench-{name}", "--quick", (LAB,)) for name in ("control", "admissions", "startup", "canary", "api")),
-    Suite("bench-instructions", "--quick", ("tests/bench/install-valgrind",)),
     Suite("bench-beside", "--quick"),
 )

@@ -16,7 +16,6 @@ RUNS = {
     "tests.bench.one_sidecar": "--updates 10 --secrets 2 --idle 1 --steady 1",
     "tests.bench.scale": "--only checkout --pods 10 --rest 1 --changes 1",
     "tests.bench.write": "--quick --only growth --sizes 50 --repetitions 1",
-    "tests.bench.delivery": "--quick --only thousand",
     "tests.bench.audit": "--quick --only rotation",
     "tests.bench.footprint": "--quick --only node --only version",
     "tests.bench.aged_node": "--quick",

@@ -4,7 +4,7 @@ import asyncio
 import dataclasses
 import os
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from ...waiting import eventually
@@ -37,10 +37,6 @@ class Place:
         except FileNotFoundError:
             return 0
 
-    def at(self) -> float:
-        """When it was put there, wall clock, up to 10 ms early: a rename sets the change time of what is renamed."""
-        return os.lstat(self.renamed).st_ctime_ns / 1e9
-
 
 @dataclasses.dataclass(frozen=True)
 class Rotation:
@@ -49,11 +45,6 @@ class Rotation:
     sent: float
     acknowledged: float
     placed: list[float]
-
-    @property
-    def lags(self) -> list[float]:
-        """Seconds from the acknowledgement; 0 for a file that was there before it."""
-        return [max(0.0, at - self.acknowledged) for at in self.placed]
 
     @property
     def whole(self) -> list[float]:
@@ -97,39 +88,3 @@ async def _everywhere(places: Sequence[Place], number: int) -> None:
     await eventually(
         none_is_left, lambda: f"{len(left)} files get write {number}", seconds=PATIENCE, pause=LOOK, error=BenchError
     )
-
-
-async def steadily(
-    api: Api, port: int, key: str, places: Sequence[Place], seconds: float, rest: float, pause: Callable[[], float]
-) -> list[float]:
-    """Writes at their own pace for so long, whoever has which: for each write and place the seconds until the file had
-    it or a newer one. `rest`: for how long at the end nothing is written, so that the last ones arrive too."""
-    wire = await Wire.dial(port, api.context)
-    acknowledged: dict[int, float] = {}
-    seen: list[dict[int, float]] = [{} for _ in places]
-    deadline, next_put, number = time.monotonic() + seconds, 0.0, 0
-    while time.monotonic() < deadline:
-        if next_put <= time.monotonic() < deadline - rest:
-            number += 1
-            acknowledged[number] = await put(wire, api, key, number)
-            next_put = time.monotonic() + pause()
-        for place, found in zip(places, seen, strict=True):
-            if (now := place.number()) and now not in found:
-                found[now] = place.at()
-        await asyncio.sleep(LOOK)
-    wire.close()
-    return [lag for found in seen for lag in _lags(acknowledged, found)]
-
-
-def _lags(acknowledged: dict[int, float], found: dict[int, float]) -> list[float]:
-    out = []
-    for number, at in acknowledged.items():
-        later = [placed for seen, placed in found.items() if seen >= number]
-        if later:
-            out.append(max(0.0, min(later) - at))
-    return out
-
-
-def p99(values: Sequence[float]) -> float:
-    ordered = sorted(values)
-    return ordered[min(len(ordered) - 1, int(0.99 * len(ordered)))]

@@ -52,7 +52,7 @@ COMMANDS: Final = {
     "run": "run '{one}:value as VALUE' -- true",
     # The version shows that three of the commands above have written the secret, and that the others have not.
     "put": "put {one} --file {inputs}/value --if-version 4",
-    "patch": "patch {one} --from-file other={inputs}/value",
+    "patch": "patch {one} --from-file value={inputs}/patched",
     "rollback": "rollback {one}",
     "grant": "grant {one} bench/api",
     "revoke": "revoke {one} bench/api",
@@ -137,6 +137,7 @@ def _write_inputs(folder: Path, size: int) -> None:
         "second.yaml": bulk.declaration(size),
         "kubernetes.yaml": "---\n".join(manifests),
         "value": bulk.value(),
+        "patched": bulk.value(),
         "fields.env": "".join(f"{field}={value}\n" for field, value in fields.items()),
         "fields.json": json.dumps(fields),
         **{f"fields/{field}": value for field, value in fields.items()},

@@ -4,19 +4,26 @@ With `store`, it measures nothing, and only keeps a store running. The imports a
 that version's product and its benchmarks.
 """
 
+import dataclasses
 import json
 import statistics
 import sys
 
-from tests.bench.load import wrk
-from tests.bench.plan import DeliveryPlan
-from tests.bench.rows import cluster, sidecars, swap
+import uvloop
+
+from tests.bench.load import files, pods, wrk
+from tests.bench.rows import cluster, sidecars
 from tests.bench.rows.vault_puts import CALLERS, RATE_LIMIT
 from tests.bench.runner import said
 from tests.bench.tools import need
+from tests.fakes.sidecars import start_sidecars
 
 VALUE_BYTES = 64
 SECONDS = 4.0
+KEY = "swap"
+WARM_UP_PUTS = 3
+TIMED_PUTS = 20
+PAUSE_SECONDS = 0.2
 
 
 def puts_per_second() -> float:
@@ -28,10 +35,13 @@ def puts_per_second() -> float:
 
 
 def delivery_ms() -> float:
-    plan = DeliveryPlan(repetitions=1, rotations=20, warm_up=3)
-    by_count = swap._ours(plan, (1,), said)
-    ((_, from_sending),) = by_count[1]
-    return statistics.median(from_sending)
+    numbers = range(1, 1 + WARM_UP_PUTS + TIMED_PUTS)
+    with cluster.three() as store:
+        api = dataclasses.replace(cluster.api(store), grant=pods.GRANT)
+        port = api.ports[store.leader()]
+        (sidecar,) = start_sidecars(store, ["web-0"], pods.NAMESPACE)
+        rotations = uvloop.run(files.rotate(api, port, KEY, [pods.place(sidecar.mount, KEY)], numbers, PAUSE_SECONDS))
+    return statistics.median(1000 * each.whole[0] for each in rotations[WARM_UP_PUTS:])
 
 
 def sidecar_kib() -> float:
