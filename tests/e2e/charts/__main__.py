@@ -3,7 +3,7 @@
 `random` runs seeded pods twice, with real Secrets and with the store. Their containers, probes and hooks must see the
 same arguments, variables, files and capabilities, also after changes and restarts (life.py).
 The other parts are fixed scenarios (scenarios.py), the README's first example, and the steps of docs/canary.md
-and docs/helm.md.
+and docs/moving.md.
 If a lab is running in RAFTSAFE_LAB, that lab and any store in it are used. Otherwise, a lab is started and removed.
 
 Exit code 1 if anything differs or a scenario fails. Exit code 3: this machine cannot run the lab.

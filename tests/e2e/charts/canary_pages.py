@@ -1,7 +1,6 @@
 """Types the README's first example and docs/canary.md, with their sample application, and compares the output."""
 
 import re
-import shutil
 import tempfile
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -15,12 +14,14 @@ README: Final = host.ROOT / "README.md"
 GUIDE: Final = host.ROOT / "docs" / "canary.md"
 SAMPLE: Final = Path("docs/examples/canary.yaml")
 WORKER: Final = Path("docs/examples/canary-worker.yaml")
-CHECK: Final = Path("docs/examples/smoke-test")
 REPLICAS: Final = 3
 PORT: Final = 8080
 OMITTED: Final = "..."
 BRIEF_STAGE: Final = "so that one new pod tries it"
 """The stage with this line can end before the command's first poll."""
+DELAY: Final = re.compile(r"^waiting for the store to choose |^\S+ version \d+: | is still held: ", re.MULTILINE)
+"""The lines with which a put explains an unusually long wait, as on a starved host."""
+ATTEMPTS: Final = 3
 
 
 class Step(NamedTuple):
@@ -37,9 +38,9 @@ def steps(page: Path) -> list[Step]:
     return [Step(command, output.splitlines()) for command, output in found]
 
 
-def deployment(page: Path) -> str:
-    """Return the commands that start the sample application."""
-    blocks: list[str] = re.findall(r"^```sh\n(.*?)^```", page.read_text("utf-8"), re.MULTILINE | re.DOTALL)
+def deployment() -> str:
+    """Return the README's commands that start the sample application."""
+    blocks: list[str] = re.findall(r"^```sh\n(.*?)^```", README.read_text("utf-8"), re.MULTILINE | re.DOTALL)
     (commands,) = (block for block in blocks if str(SAMPLE) in block)
     return commands
 
@@ -55,12 +56,11 @@ class Reader:
     def __init__(self, namespace: Namespace, folder: Path) -> None:
         self.namespace, self.folder = namespace, folder
 
-    def deploy(self, page: Path) -> None:
+    def deploy(self) -> None:
         (self.folder / SAMPLE).parent.mkdir(parents=True)
         for manifest in (SAMPLE, WORKER):
             (self.folder / manifest).write_text(self._renamed((host.ROOT / manifest).read_text("utf-8")))
-        shutil.copy(host.ROOT / CHECK, self.folder / CHECK)
-        self._shell(deployment(page))
+        self._shell(deployment())
         self.wait_for_replicas()
 
     def type(self, step: Step) -> str:
@@ -73,6 +73,13 @@ class Reader:
             if line != OMITTED and not line.endswith(BRIEF_STAGE):
                 require(_comparable(self._renamed(line)) in lines, f"{step.command} lacks {line!r}")
         return printed
+
+    def is_whole_output(self, step: Step, printed: str) -> bool:
+        """Return whether the page shows every printed line, and no other but the one that the command can miss."""
+        shown = [self._renamed(line) for line in step.output]
+        if BRIEF_STAGE not in printed:
+            shown = [line for line in shown if not line.endswith(BRIEF_STAGE)]
+        return list(map(_comparable, printed.splitlines())) == list(map(_comparable, shown))
 
     def pods(self) -> dict[str, Pod]:
         return {pod["metadata"]["name"]: pod for pod in self.namespace.get("pods", "-l", "app=web")["items"]}
@@ -89,8 +96,8 @@ class Reader:
             get(pod["status"]["podIP"], PORT, "/checkout", timeout_seconds=self.namespace.patience_seconds)
         return pods
 
-    def try_wrong_key(self, put: Step) -> None:
-        """One pod starts with the key, and never becomes Ready. All old pods stay Ready throughout."""
+    def try_wrong_key(self, put: Step) -> str:
+        """One pod starts with the key, and never becomes Ready. All old pods stay Ready. Return the put's output."""
         before, seen = self.pods(), set[str]()
         always_ready = set(before)
         ever_ready = set[str]()
@@ -112,6 +119,7 @@ class Reader:
         require(removed == {first}, f"these new pods were removed again: {removed}")
         require(first not in ever_ready, f"{first} was Ready with the wrong key")
         require("/checkout: the answer was 500" in printed, "something other than the check has undone the key")
+        return printed
 
     def _renamed(self, text: str) -> str:
         return re.sub(r"\bexample\b", self.namespace.name, text)
@@ -121,21 +129,34 @@ class Reader:
         return host.run("env", "-C", self.folder, "bash", "-eo", "pipefail", "-c", self._renamed(commands), env=env)
 
 
+def _repeated(put: Step) -> Step:
+    """Return the step as it is when typed once more. The put and its undo have each made a version."""
+    output = [re.sub(r"(?<=version )\d+", lambda number: str(int(number[0]) + 2), line) for line in put.output]
+    return Step(put.command, output)
+
+
 def readme(namespace: Namespace) -> None:
-    """A wrong key reaches one additional pod, and is undone."""
+    """A wrong key reaches one pod, and is undone. The put prints exactly the README's transcript."""
+    (put,) = steps(README)
     with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
         reader = Reader(namespace, Path(folder))
-        reader.deploy(README)
-        reader.try_wrong_key(*steps(README))
+        reader.deploy()
+        printed = reader.try_wrong_key(put)
+        for _ in range(ATTEMPTS - 1):
+            if not DELAY.search(printed):
+                break
+            # The README shows an ordinary run. A delayed one is repeated, so that no extra line has to be accepted.
+            put = _repeated(put)
+            printed = reader.try_wrong_key(put)
+        require(reader.is_whole_output(put, printed), f"the README does not show this output:\n{printed}")
 
 
 def canary_guide(namespace: Namespace) -> None:
     """A wrong key reaches one pod, and a right one all, after which the old one can be revoked."""
-    require((host.ROOT / CHECK).read_text("utf-8").splitlines()[-1] in GUIDE.read_text("utf-8"), "the check differs")
-    wrong, right, history, worker, wrong_for_worker, paused, resumed = steps(GUIDE)
+    wrong, right, history, worker, wrong_for_worker = steps(GUIDE)
     with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
         reader = Reader(namespace, Path(folder))
-        reader.deploy(GUIDE)
+        reader.deploy()
         reader.try_wrong_key(wrong)
         reader.type(right)
         reader.wait_for_replicas()
@@ -145,5 +166,3 @@ def canary_guide(namespace: Namespace) -> None:
         blame = f"was undone: {namespace.name}/worker-"
         require(blame in reader.type(wrong_for_worker), "the worker's init container has not undone the key")
         reader.wait_for_replicas()
-        reader.type(paused)
-        reader.type(resumed)

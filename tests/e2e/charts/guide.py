@@ -1,4 +1,4 @@
-"""Runs the commands of docs/helm.md with Helm 3 and Helm 4, and compares what the application sees after each step."""
+"""Runs the Helm commands of docs/moving.md with Helm 3 and 4, and compares what the application sees after each step."""
 
 import contextlib
 import json
@@ -19,7 +19,7 @@ from .namespace import Namespace, require
 from .report import PLAIN, Report
 from .scenarios import PORT, service_address
 
-PAGE: Final = host.ROOT / "docs" / "helm.md"
+PAGE: Final = host.ROOT / "docs" / "moving.md"
 NEW_PASSWORD: Final = 'it\'s $(the) "second"'
 IGNORED: Final = "AsLongAsTheRandomOne"
 OF_WORKLOADS: Final = re.compile(r"^(FAIL|warn) +(admission|secrets|references|writers|readers): ", re.MULTILINE)
@@ -37,19 +37,19 @@ CRANE: Final = f"#!/bin/sh\necho '{json.dumps({'config': {'Entrypoint': PLAIN.en
 
 
 class Blocks(NamedTuple):
-    """The page's code blocks, in their order."""
+    """The code blocks of the section on Helm, in their order."""
 
     prepare: str
     upgrade: str
     verify: str
-    ask: str
     delete: str
     change: str
     move_back: str
 
     @classmethod
     def read(cls, namespace: str) -> Blocks:
-        blocks = re.findall(r"^```\w+\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+        section = PAGE.read_text().split("\n## Move a Helm release\n")[1].partition("\n## ")[0]
+        blocks = re.findall(r"^```\w+\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
         return cls(*(block.replace("shop", namespace) for block in blocks))
 
 
@@ -112,7 +112,7 @@ class Release:
         return self.shell(f"{self.page.verify.rstrip()} || [ $? = 1 ]")
 
     def delete(self) -> None:
-        said = self.shell(self.page.ask)
+        said = self.shell(self.page.prepare)
         if said.endswith(f"can be deleted now: {self.page.delete}"):
             self.shell(self.page.delete)
         must_stay = self.chart.demands_secret or self.chart.keeps_writing or not self.chart.takes_existing

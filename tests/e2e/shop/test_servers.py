@@ -31,7 +31,7 @@ def test_nextjs(shop: Shop):
 
 
 def test_rails(shop: Shop):
-    """The README has its figures, so it has three replicas and the default watch."""
+    """measurements.md has its figures, so it has three replicas and the default watch."""
     release = shop.release("production")
     release.values["web"] = RAILS.values | {"replicas": 3}
     release.set_check(f"{CHECK} header=X-Forwarded-Proto:https")

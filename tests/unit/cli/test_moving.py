@@ -5,11 +5,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import yaml
 
 from ...fakes.safe_command import IN_SHELL
 
 PAGE = (Path(__file__).parents[3] / "docs" / "moving.md").read_text("utf-8")
-IMPORTS, _ = PAGE.split("\n## Rename a secret\n")  # test_renaming_page.py runs the rest
+# tests/e2e/charts/guide.py runs the section before these, and test_renaming_page.py the one after them.
+IMPORTS = PAGE.split("\n## From Kubernetes Secrets\n")[1].split("\n## Rename a secret\n")[0]
 SECRET = "{apiVersion: v1, kind: Secret, metadata: {name: db, namespace: shop}, data: {password: aHVudGVyMg==}}"
 PRINTED = {
     "vault kv get -mount=secret -format=json shop/db": (
@@ -20,7 +22,9 @@ PRINTED = {
     "sops decrypt secret.yaml": SECRET,
     "sops decrypt --output-type json config.yaml": '{\n\t"password": "hunter2"\n}\n',
     "kubectl get secrets -n shop -o yaml": f"apiVersion: v1\nkind: List\nitems:\n- {SECRET}\n",
-    "kubectl get secret db -n shop -o jsonpath={.data.password}": "aHVudGVyMg==",
+    "kubectl get secret db -n shop -o json": (
+        '{"kind": "Secret", "metadata": {"name": "db"}, "data": {"password": "aHVudGVyMg==", "user": "YXBw"}}'
+    ),
     "kubectl exec -n shop deploy/api -- cat /opt/vsecm/secrets.json": "hunter2",
 }
 LINES = [line for block in re.findall(r"```sh\n(.*?)```", IMPORTS, re.S) for line in block.splitlines()]
@@ -39,12 +43,12 @@ def test_documented_command_imports_the_value(safe, server, tmp_path, line):
         tool.write_text(f"#!/bin/sh\n{tool.read_text()}\nexit 9\n")
         tool.chmod(0o755)
     env = {**safe.env, "PATH": f"{tools}:{safe.env['PATH']}"}
-    if "--sealing-key" in line:
-        (tmp_path / "sealing.pub").write_bytes(safe("seal", "--print-key").out)
     done = subprocess.run(
         ["bash", "-o", "pipefail", "-c", line], env=env, cwd=tmp_path, capture_output=True, timeout=60, check=False
     )
     assert done.returncode == 0 and b"hunter2" not in done.stdout + done.stderr, done.stderr.decode()
+    if "safe seal" in line:
+        assert list(yaml.safe_load((tmp_path / "db.yaml").read_text())["spec"]["sealed"]) == ["password", "user"]
     if "safe seal" in line or "--dry-run" in line:
         assert len(server.node.store) == 0
         return
@@ -53,4 +57,4 @@ def test_documented_command_imports_the_value(safe, server, tmp_path, line):
 
 
 def test_each_tool_is_called_as_the_manual_shows():
-    assert all(any(typed.replace("{", "'{").replace("}", "}'") in line for line in LINES) for typed in PRINTED)
+    assert all(any(typed in line for line in LINES) for typed in PRINTED)

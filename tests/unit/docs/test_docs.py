@@ -19,20 +19,6 @@ from .manual import (
     wrong_names,
 )
 
-POINTERS = tuple(
-    ROOT / "docs" / page
-    for page in (
-        "api.md",
-        "commands.md",
-        "concepts.md",
-        "settings.md",
-        "etcd-restore.md",
-        "reference/backups.md",
-        "reference/lifetimes.md",
-    )
-)
-"""Pages that moved, but that the messages or manuals of released versions name."""
-
 TOPS = ("node", "sidecar", "statefulset")
 PATH_IN_COMMENT = re.compile(r"(?<![\w./-])\w+/[\w/]+\.py\b")
 TOX = re.compile(r"tox run -e ([\w,-]+)")
@@ -125,24 +111,16 @@ def test_every_command_that_saves_the_root_key_makes_a_private_file() -> None:
 def test_the_index_links_to_every_page() -> None:
     index = ROOT / "docs/README.md"
     linked = {index.parent / link for link in LINK.findall(index.read_text("utf-8"))}
-    assert set(index.parent.rglob("*.md")) - linked == {index, *POINTERS}
+    assert set(index.parent.rglob("*.md")) - linked == {index}
 
 
-@pytest.mark.parametrize(
-    ("section", "guide"),
-    [
-        ("Install in a cluster", "install.md"),
-        ("Deliver a secret", "canary.md"),
-        ("Move a Helm release", "helm.md"),
-    ],
-)
-def test_the_readme_shows_only_steps_of_a_guide_that_tests_run(section: str, guide: str) -> None:
+def test_the_readme_installs_with_the_steps_that_tests_run() -> None:
     def code(text: str) -> list[str]:
         return [re.sub(" +# .*", "", line) for block in FENCE.findall(text) for line in block.splitlines()[1:-1]]
 
-    shown = code((ROOT / "README.md").read_text("utf-8").split(f"\n## {section}\n")[1].partition("\n## ")[0])
+    shown = code((ROOT / "README.md").read_text("utf-8").split("\n## Install in a cluster\n")[1].partition("\n## ")[0])
     assert shown
-    assert set(shown) <= set(code(steps_of(ROOT / "docs" / guide)))
+    assert set(shown) <= set(code(steps_of(ROOT / "docs/install.md")))
 
 
 def test_what_does_not_exist_is_found() -> None:

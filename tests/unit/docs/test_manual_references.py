@@ -7,12 +7,8 @@ from .manual import ROOT, anchors
 REFERENCE = re.compile(r"(?:\{DOCS\}|%s|(?<![\w./-])docs)/([\w/-]+\.md(?:#[\w-]+)?)")
 RELEASED = (
     "access.md",
-    "api.md",
     "backup.md#restore",
     "clusters.md#autoscalers-and-spot-machines",
-    "commands.md",
-    "etcd-restore.md",
-    "etcd-restore.md#if-no-store-node-is-running",
     "install.md",
     "keys.md",
     "kms.md#old-copies",
@@ -24,10 +20,7 @@ RELEASED = (
     "recovery.md#the-root-key",
     "reference/api.md",
     "reference/appliers.md",
-    "reference/backups.md",
-    "reference/lifetimes.md",
     "reference/settings.md",
-    "settings.md",
     "upgrading.md",
     "using.md#network-policies",
     "using.md#notify-the-application",

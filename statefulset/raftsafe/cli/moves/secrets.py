@@ -139,7 +139,7 @@ class Copies:
         if result == "unknown" and stored.version == 1:  # as after an earlier run
             output.note(f"warning: you may not read {self.name} in the store, so only its sizes were compared")
             return
-        hint = f"make them equal, as in {DOCS}/helm.md#if-a-release-cannot-move"
+        hint = f"make them equal, as in {DOCS}/moving.md#if-a-release-cannot-move"
         raise conflict(f"{self.name} is not known to be the same in the store and in Kubernetes", hint)
 
     def import_and_grant(self, accounts: Collection[str]) -> None:
@@ -182,7 +182,7 @@ class Copies:
             what = f"{writer} writes the Secret {self.name}, and would restore the old {output.few(stale_keys, 5)}"
             hint = (
                 f"nothing was written; first give its source the values of `safe get {self.name} --reveal`, and repeat "
-                f"this once the Secret has them; see {DOCS}/helm.md#move-back"
+                f"this once the Secret has them; see {DOCS}/moving.md#move-back"
             )
             raise conflict(what, hint)
         output.note(f"warning: {writer} writes the Secret {self.name}, so its source must have the current values too")

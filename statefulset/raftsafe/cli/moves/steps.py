@@ -145,7 +145,7 @@ class Move:
         helm_error = self.helm.last_error()
         if plan.is_rejected and helm_error:
             message += f" (Helm: {helm_error})"
-        raise conflict(message, f"nothing was written; see {DOCS}/helm.md#if-a-release-cannot-move")
+        raise conflict(message, f"nothing was written; see {DOCS}/moving.md#if-a-release-cannot-move")
 
     def _check_admission(self, release: Release, images: Images) -> None:
         """Before the import, report only the failures that it cannot resolve."""
