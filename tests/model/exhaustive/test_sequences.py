@@ -1,7 +1,4 @@
-"""The first level of the exhaustive search, and the table's agreement with the store and with the manual."""
-
-import re
-from pathlib import Path
+"""The first level of the exhaustive search, and the table's agreement with the store."""
 
 import pytest
 from msgspec.structs import replace
@@ -14,20 +11,12 @@ from raftsafe.node.store.rules import TABLE, Action, Fate, Phase, Row
 
 from .search import ADVANCE, BACKUP, CONFIRM, MARK, STATES, STEP, Findings, search
 
-PAGE = Path(__file__).parents[3] / "docs" / "internals" / "rare-cases.md"
 REPEAT_WITH_PAUSE = "apply the newest password with a pause"
 
 
 def test_table_has_a_row_for_every_action_and_a_column_for_every_phase():
     assert list(TABLE) == list(Action)
     assert Row._fields == (*(phase.value for phase in Phase), "applier")
-
-
-def test_the_manual_agrees_with_the_table():
-    section = PAGE.read_text("utf-8").partition("\n## What each command does\n")[2].partition("\n#")[0]
-    _, *shown = re.findall(r"^\| (.+) \| (.+) \| (.+) \|$", section, re.MULTILINE)
-    assert len(shown) >= 9
-    assert set(shown) <= {(action.value, row.rotation, row.canary) for action, row in TABLE.items()}
 
 
 @pytest.mark.slow

@@ -18,12 +18,12 @@ from raftsafe.dev.harness import DevCluster, Options
 
 from ...checkout import ROOT, SOURCE_PATH
 from ...fakes.node_rights import Api
+from ...unit.docs.reading_order import listed_files
 from . import tracer
 from .patience import PATIENCE, poll
 
 pytestmark = pytest.mark.slow
 
-PAGE = (ROOT / "docs/internals/auditing.md").read_text("utf-8")
 GENERATOR = "Traced[0-9]{24}"
 """A pattern of --generate. As a regular expression, it matches its values but not itself."""
 TYPED = b"TypedPassword-7f3a9c51e2d84b60"
@@ -53,9 +53,7 @@ def trace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Call
 
 
 def omitted(files: set[str]) -> list[str]:
-    """Only the reading order counts, and only a file's own name: a directory would hide a new holder."""
-    reading_order = PAGE.split("\n## Reading order\n")[1].split("\n## ")[0]
-    return sorted(files - set(re.findall(r"`([\w/]+\.py)`", reading_order)))
+    return sorted(files - listed_files())
 
 
 def write_and_generate(safe: Callable[..., str], certificate: trustme.LeafCert, folder: Path) -> None:

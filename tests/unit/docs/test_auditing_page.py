@@ -1,11 +1,14 @@
-"""docs/internals/auditing.md is complete. test_docs.py checks that every file, function and test that it names exists."""
+"""auditing.md and guarantees.md are complete. test_docs.py checks that each full path and name in them exists."""
 
 import re
 import tomllib
 from pathlib import Path
 
+from .reading_order import listed_files
+
 ROOT = Path(__file__).parents[3]
 PAGE = (ROOT / "docs/internals/auditing.md").read_text("utf-8")
+GUARANTEES = (ROOT / "docs/internals/guarantees.md").read_text("utf-8")
 
 
 def section(title: str) -> str:
@@ -26,14 +29,14 @@ def guarantees(text: str) -> list[str]:
 
 
 def test_every_guarantee_names_its_tests():
-    listed = guarantees(section("All guarantees"))
+    listed = guarantees(GUARANTEES)
     assert "Durability" in listed
-    assert re.findall(r"^\| (.+?) \| `tests/", section("The tests of the guarantees"), re.M) == listed
+    assert re.findall(r"^- \*\*(.+?)\.\*\*.*\n(?:  .*\n)*?  \(`tests/", GUARANTEES, re.M) == listed
 
 
 def test_every_guarantee_on_the_users_page_is_in_the_full_list():
     promises = (ROOT / "docs/reference/promises.md").read_text("utf-8").partition("\n## Stable interface\n")[0]
-    assert {"Durability"} <= set(guarantees(promises)) <= set(guarantees(section("All guarantees")))
+    assert {"Durability"} <= set(guarantees(promises)) <= set(guarantees(GUARANTEES))
 
 
 def test_page_explains_every_module_that_may_decrypt():
@@ -45,8 +48,13 @@ def test_page_explains_every_module_that_may_decrypt():
 
 def test_reading_order_has_every_module_of_the_applier():
     modules = {str(path.relative_to(ROOT)) for path in (ROOT / "statefulset/raftsafe/applier").glob("*.py")}
-    listed = set(re.findall(r"`([\w/]+\.py)`", section("Reading order")))
-    assert modules - listed == {"statefulset/raftsafe/applier/__init__.py"}
+    assert modules - listed_files() == {"statefulset/raftsafe/applier/__init__.py"}
+
+
+def test_every_file_in_the_reading_order_exists():
+    listed = listed_files()
+    assert {"node/raftsafe/node/crypto/keyring.py", "statefulset/raftsafe/install/images/safe-env.c"} <= listed
+    assert [path for path in sorted(listed) if not (ROOT / path).is_file()] == []
 
 
 def test_architecture_names_every_source_of_randomness_in_a_store_node():

@@ -90,11 +90,6 @@ def test_every_large_folder_has_a_map_of_files_that_exist() -> None:
         assert [name for name in named if not (folder / name).is_file()] == [], folder
 
 
-def test_the_page_about_testing_has_every_environment() -> None:
-    text = (ROOT / "docs" / "internals" / "testing.md").read_text("utf-8")
-    assert [name for name in sorted(environments()) if f"`{name}`" not in text] == []
-
-
 def test_the_readme_has_the_command_that_ci_runs() -> None:
     (command,) = re.findall(r"^readme\(\) \{\n(.*)\n\}", (ROOT / ".ci" / "run").read_text("utf-8"), re.M)
     assert f"\n{command}\n" in (ROOT / "README.md").read_text("utf-8")

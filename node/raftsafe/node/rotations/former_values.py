@@ -3,7 +3,7 @@
 After a total loss, an apply generates new values, but running pods keep their former ones until the restore. An applier
 that put the new values into effect would lock those pods out. A store cannot know whether it replaces a lost one, so
 each provisional first version must be *cleared*: all nodes report on their pods, and a node that serves the applier
-compares the reports with the API server's list of pods. See docs/internals/delivery.md#a-total-loss.
+compares the reports with the API server's list of pods. See docs/internals/delivery.md#provisional-values.
 """
 
 import asyncio

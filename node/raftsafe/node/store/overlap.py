@@ -7,7 +7,7 @@ Every version is written with exactly the logins that are in use. So the version
 are the record of those logins, and a version that was never released contributes none. Their rotation says since when
 no pod has used an older login: `confirmed_ms`, or `spare_unused_ms` for the "spare" slot, which the step does not need.
 
-docs/internals/delivery.md#timelines shows the slots through a rotation, a write and an undo.
+docs/internals/delivery.md#timelines shows the slots through a rotation.
 
 A login stays even if it expires meanwhile. If a pod that still uses it connects during the overlap, that time starts
 again once the pod has moved on. A pod that lags also keeps later logins valid, because a container that has restarted,

@@ -4,7 +4,7 @@ A secret has a settled version, which all pods outside a canary have. It can als
 on trial in a canary, a rotation with overlap, or both. A canary of a user's write pauses the rotation.
 
 node/writes/editor.py builds commands from this table, and node/store/effects.py reports what a command really did.
-tests/model/exhaustive checks that the two agree, and docs/internals/rare-cases.md shows the commonest cases.
+tests/model/exhaustive checks that the two agree.
 
 Exceptions to the table, and details:
 

@@ -1,7 +1,7 @@
 """Builds the *gate*: the init container that follows a native sidecar, and exits once the files are in place. Pure.
 
 An init container that has not exited holds a pod back on every version of Kubernetes. A kubelet that restarts can skip
-a probe or a hook of the sidecar. docs/internals/delivery.md compares the alternatives.
+a probe or a hook of the sidecar.
 """
 
 import contextlib

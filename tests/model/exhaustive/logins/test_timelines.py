@@ -1,4 +1,4 @@
-"""Runs the tables of events in docs/internals/delivery.md and some more, and compares every cell."""
+"""Runs the table of events in docs/internals/delivery.md and some more, and compares every cell."""
 
 import re
 import string
@@ -56,6 +56,29 @@ After a leak, `--now` skips the overlap, but not the applier: only that can end 
 | `rotate --now` | 2 | - | A A A | A | A |
 | A new pod of the applier starts | 2 | B B B | B B B | A | B |
 | `worker` restarts | 2 | B B B | B B B | B | B |
+
+After an undo, `web` has used B, so B gets an overlap too. Version 3 is released at once, because it has no new login.
+Its overlap time starts only after the applier has confirmed it.
+
+| Event | Newest | Applier has | `web` has | `worker` uses | Database accepts |
+|---|---|---|---|---|---|
+| The secret is created | 1 | A A A | A A A | A | A |
+| `put --canary` reaches `web` | 2 | A B B | A B B | A | A, B |
+| The applier goes down | 2 | - | A B B | A | A, B |
+| The canary is undone | 3 | - | B A A | A | A, B |
+| The overlap time passes | 3 | - | B A A | A | A, B |
+| A new pod of the applier starts | 3 | B A A | B A A | A | A, B |
+| The overlap time passes | 4 | A A A | A A A | A | A |
+
+After a total loss, provisional values keep the login of running pods until the restore.
+
+| Event | Newest | Applier has | `web` has | A new pod gets | Database accepts |
+|---|---|---|---|---|---|
+| Git creates the secret, and a backup is saved | 1 | A A A | A A A | A A A | A |
+| All disks are lost | - | A A A | A A A | - | A |
+| Git recreates the secret, with provisional values | 1 | A A A | A A A | - | A |
+| A new pod of the applier starts | 1 | - | A A A | - | A |
+| `backup restore` | 2 | A A A | A A A | A A A | A |
 
 After a total loss, a write before the restore ends the login of running pods.
 
