@@ -2,7 +2,7 @@
 
 To try a release yourself, `--keep` leaves a lab running that has the last build in its registry, and `build --keep`
 builds again. Source the file `env` in the lab's directory, which sets KUBECONFIG, PATH, registry, mirror, key and nginx.
-Then follow "Install it" of docs/install.md in an empty directory. `python -m tests.lab down` removes the lab.
+Then follow "Install a release" of docs/install.md in an empty directory. `python -m tests.lab down` removes the lab.
 
 Exit codes: 0 everything passed; 1 something failed; 3 this host lacks something.
 """

@@ -18,6 +18,7 @@ from .site import Site
 
 SAFE: Final = (sys.executable, "-m", "raftsafe.cli")
 RELEASES: Final = "docs/install.md"
+CHECKLIST: Final = ".github/CONTRIBUTING.md"
 BLOCKS_TIMEOUT: Final = "20m"
 """The manual's `kubectl rollout status` has no timeout of its own."""
 
@@ -133,7 +134,7 @@ def manifests(site: Site, directory: Path, output: Output) -> None:
 
 def chart(site: Site, directory: Path, output: Output) -> None:
     """A store from the chart in the registry delivers a secret."""
-    type_commands(site, directory, block(RELEASES, "chart"))
+    type_commands(site, directory, block(CHECKLIST, "chart"))
     _deliver_secret(site, output, site.registry)
     site.run("helm", "uninstall", "raftsafe", "--namespace", "raftsafe")
 
@@ -141,7 +142,7 @@ def chart(site: Site, directory: Path, output: Output) -> None:
 def wheel(site: Site, directory: Path, output: Output) -> None:
     """The manual leads from the registry to a store, and to a rotated certificate in nginx. pip needs its index."""
     site.push_nginx()
-    steps = block(RELEASES, "download"), block(".github/CONTRIBUTING.md", "nginx")
+    steps = block(RELEASES, "download"), block(CHECKLIST, "nginx")
     printed = type_commands(site, directory, *steps, online=True)
     assert printed.splitlines()[-1].replace(" ", "") == "subject=CN=new", printed
     _check_images(site, output, site.registry, "example-nginx")
@@ -154,12 +155,12 @@ def wheel(site: Site, directory: Path, output: Output) -> None:
 
 def mirror(site: Site, directory: Path, output: Output) -> None:
     """A store from the mirror delivers a secret, and the signatures are valid there too."""
-    type_commands(site, directory, block(RELEASES, "save"))
+    type_commands(site, directory, block(CHECKLIST, "save"))
     # Nothing after this may need the original registry.
     away = site.lab.folder / "registry.away"
     os.rename(site.lab.folder / "registry", away)
     try:
-        type_commands(site, directory, block(RELEASES, "mirror"))
+        type_commands(site, directory, block(CHECKLIST, "mirror"))
         type_commands(site, directory, "registry=$mirror\n", block(RELEASES, "verify"))
         _deliver_secret(site, output, site.mirror)
     finally:

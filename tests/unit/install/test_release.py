@@ -191,6 +191,7 @@ def test_each_dockerfile_pins_the_base_image_of_the_build_script(name):
 
 def test_the_manual_has_every_block_that_the_rehearsal_types():
     source = (ROOT / "tests/e2e/release/checks.py").read_text().replace("(RELEASES,", '("docs/install.md",')
+    source = source.replace("(CHECKLIST,", '(".github/CONTRIBUTING.md",')
     blocks = re.findall(r'block\("(\S+)", "(\w+)"\)', source)
     assert blocks
     assert all(block(page, name).strip() for page, name in blocks)
