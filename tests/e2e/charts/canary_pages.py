@@ -153,7 +153,8 @@ def readme(namespace: Namespace) -> None:
 
 def canary_guide(namespace: Namespace) -> None:
     """A wrong key reaches one pod, and a right one all, after which the old one can be revoked."""
-    wrong, right, history, worker, wrong_for_worker = steps(GUIDE)
+    (wrong,) = steps(README)
+    right, history, worker, wrong_for_worker = steps(GUIDE)
     with tempfile.TemporaryDirectory(prefix="raftsafe-charts-") as folder:
         reader = Reader(namespace, Path(folder))
         reader.deploy()
