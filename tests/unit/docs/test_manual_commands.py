@@ -1,4 +1,4 @@
-"""Every `safe` command and option that the manual shows exists, and docs/reference/commands.md lists every command."""
+"""Every `safe` command and option that the manual shows exists."""
 
 import re
 from pathlib import Path
@@ -49,12 +49,6 @@ def unknown(words: list[str]) -> list[str]:
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_a_page_shows_only_commands_and_options_that_exist(page: Path) -> None:
     assert [(words, unknown(words)) for words in calls(page.read_text("utf-8")) if unknown(words)] == []
-
-
-def test_every_command_is_in_the_overview() -> None:
-    page = (ROOT / "docs/reference/commands.md").read_text("utf-8")
-    overview = page.split("\n## Commands\n")[1].partition("\n## ")[0]
-    assert sorted(re.findall("`(.+?)`", overview)) == sorted(group.COMMANDS)
 
 
 def test_a_wrong_command_or_option_is_found() -> None:

@@ -1,7 +1,7 @@
 """Declares every route of the admin API. The router, access control, rate limits, the audit log, the OpenAPI document
 and the client's typed calls are derived from this table.
 
-A new route needs an entry here, a handler in node/api/handlers.py, and a row in docs/reference/api.md.
+A new route needs an entry here, and a handler in node/api/handlers.py.
 
 A put needs both create and update, because the store knows only at the commit whether the secret exists. /livez checks
 nothing else, so that losing the majority does not restart the remaining nodes. /metrics needs a permission, because
@@ -97,7 +97,7 @@ class Route[Body, Query: Request, Answer](Struct, frozen=True):
     """The permissions that are checked before the handler runs."""
     asks: tuple[Need, ...] = ()
     """The permissions that the handler checks itself, depending on the body or the query. A route with neither `needs`
-    nor `asks` is denied to everyone, unless it is `open`.
+    nor `asks` is denied to everyone, unless it is `open`. `doc` must say when each is required.
     """
     cost: int = 1
     """Its base cost in rate limit units (node/api/limits.py). Long lists and bodies cost more."""
@@ -127,20 +127,23 @@ PUT_SECRET: Final = Route(
     "PUT", _PATH, r.Put, Nothing, changes.Written,
     action="secret.put", operation="putSecret", needs=(CREATE,), asks=(UPDATE, UPDATE_GRANT), errors=_CHANGE,
     doc=f"Create a secret, or replace all its fields with a new version.\n\nThe body is at most {MAX_BODY_BYTES} "
-    "bytes. Requires the create and update permissions. With if_version 0, create is enough for a secret that never "
-    "existed or was purged.",
+    "bytes. It also requires update on safesecrets, except with if_version 0 for a secret that never existed or was "
+    "purged. Setting `grants` or `applier` requires update on safesecrets/grant. To bring back a deleted secret that "
+    "had grants, give `grants`.",
 )
 GET_SECRET: Final = Route(
     "GET", _PATH, Nothing, q.GetQuery, a.Secret,
     action="secret.get", operation="getSecret", needs=(GET,), errors=("not_found", *_RETRY),
-    doc="Get the metadata of a secret, without its value.",
+    doc="Get the metadata of a secret, without its value.\n\nA deleted secret is returned too, with `deleted` set.",
 )
 PATCH_SECRET: Final = Route(
     "PATCH", _PATH, r.Patch, Nothing, changes.Written,
     action="secret.patch", operation="patchSecret", needs=(UPDATE,), errors=_CHANGE,
     doc="Change or remove single fields or attributes, without sending the rest.\n\n"
     "As in a JSON merge patch (RFC 7396), null removes; but removing a field that does not exist is an error. Changing "
-    "fields creates a new version from exactly the previous one. Changing only attributes creates none.",
+    "fields creates a new version from exactly the previous one. Changing only attributes creates none. Changing "
+    "`applier` requires update on safesecrets/grant. To resume a canary, give the version that you have tested as "
+    "`if_version`, because somebody may have written another since.",
 )
 DELETE_SECRET: Final = Route(
     "DELETE", _PATH, Nothing, q.DeleteQuery, changes.Written,
@@ -161,12 +164,13 @@ ROLLBACK: Final = Route(
     "POST", _PATH + "/rollback", r.Rollback, Nothing, changes.Written,
     action="secret.rollback", operation="rollbackSecret", needs=(UPDATE,), asks=(UPDATE_GRANT,), errors=_CHANGE,
     doc="Create a new version with the fields of an older one.\n\n"
-    "Grants and attributes are unchanged, unless `with_grants` is set.",
+    "Grants and attributes are unchanged, unless `with_grants` is set. That requires update on safesecrets/grant.",
 )
 UNDO: Final = Route(
     "POST", _PATH + "/undo", r.Undo, Nothing, changes.Written,
     action="secret.undo", operation="undoCanary", needs=(UPDATE,), errors=_CHANGE, optional_body=True,
-    doc="Abort a canary: all pods get the previous value, as a new version.",
+    doc="Abort a canary: all pods get the previous value, as a new version.\n\n"
+    "Give the version that you have tested as `if_version`, because somebody may have written another since.",
 )
 ROTATE: Final = Route(
     "POST", _PATH + "/rotate", r.Rotate, Nothing, changes.Written,
@@ -177,14 +181,15 @@ ROTATE: Final = Route(
 HISTORY: Final = Route(
     "GET", _PATH + "/history", Nothing, q.HistoryQuery, a.History,
     action="secret.history", operation="secretHistory", needs=(GET,), asks=(GET_VALUE,), errors=("not_found", *_RETRY),
-    doc="List the versions that are kept, newest first, without their values.",
+    doc="List the versions that are kept, newest first, without their values.\n\n"
+    "Values are compared only for callers who have get on safesecrets/value.",
 )
 VALUE: Final = Route(
     "GET", _PATH + "/value", Nothing, q.ValueQuery, a.Value,
     action="secret.value", operation="revealSecret", needs=(GET, GET_VALUE), reveals=True,
     errors=("not_found", "deleted", *_RETRY),
-    doc="Get the value of a secret.\n\nRequires permission to get safesecrets/value, and is always audited. A store "
-    "with strict reveal also requires permission to create safesecrets/value.",
+    doc="Get the value of a secret.\n\nNo other route returns a value. This one is always audited, and ignores the "
+    "validity window. A store with strict reveal also requires create on safesecrets/value.",
 )
 ROLLOUT: Final = Route(
     "GET", _PATH + "/rollout", Nothing, Nothing, a.Rollout,
@@ -205,7 +210,7 @@ GRANTS: Final = Route(
     action="secret.grants", operation="changeGrants", needs=(UPDATE_GRANT,), errors=_CHANGE,
     doc="Grant a secret to workloads, or revoke it.\n\n"
     "With both lists, `add` is committed first. A failure between the two is an error, and repeating the request with "
-    "the same Idempotency-Key completes it.",
+    "the same Idempotency-Key completes it. The caller needs no permission in the workloads' namespaces.",
 )
 LIST_SECRETS: Final = Route(
     "GET", "/v1/secrets", Nothing, q.ListQuery, a.Page,
@@ -217,14 +222,15 @@ APPLY: Final = Route(
     action="secret.apply", operation="applySecrets", asks=(CREATE, UPDATE, UPDATE_GRANT, GET, GET_VALUE),
     errors=_CHANGE,
     doc="Bring several secrets to their declared state atomically. Repeating it changes nothing.\n\nAt most "
-    f"{MAX_BATCH} secrets and {MAX_BODY_BYTES} bytes. Each secret requires the same permissions as a put. A dry run "
-    "compares values only for callers who may read them.",
+    f"{MAX_BATCH} secrets and {MAX_BODY_BYTES} bytes. Each secret requires the same permissions as a put: create on "
+    "safesecrets, update on safesecrets, and for `grants` or `applier` update on safesecrets/grant. A dry run compares "
+    "values only for callers who have get on safesecrets and get on safesecrets/value.",
 )
 EXPLAIN: Final = Route(
     "GET", "/v1/explain/{namespace}/{serviceaccount}", Nothing, q.ExplainQuery, a.Explained,
     action="secret.explain", operation="explain", asks=(GET, LIST), errors=_RETRY,
-    doc="Explain why the workload in the path gets a secret, or why it does not.\n\nOne secret requires the get "
-    "permission, and several require list.",
+    doc="Explain why the workload in the path gets a secret, or why it does not.\n\nOne secret requires get on "
+    "safesecrets, and several require list on safesecrets.",
 )
 SIDECARS: Final = Route(
     "GET", "/v1/sidecars", Nothing, Nothing, list[a.Sidecar],
@@ -234,8 +240,8 @@ SIDECARS: Final = Route(
 QUOTAS: Final = Route(
     "GET", "/v1/quotas", Nothing, q.QuotaQuery, c.Quotas,
     action="quota.list", operation="listQuotas", asks=(LIST, GET_CLUSTER), cost=100, errors=_RETRY,
-    doc="List the usage and limits of each namespace.\n\nOne namespace requires permission to list its secrets. All "
-    "namespaces require permission to get the store's status.",
+    doc="List the usage and limits of each namespace.\n\nOne namespace requires list on safesecrets there. All "
+    "namespaces require get on safeclusters.",
 )
 SET_QUOTA: Final = Route(
     "PATCH", "/v1/quotas", r.QuotaChange, Nothing, c.Quota,

@@ -3,8 +3,7 @@
 No label names a secret, a workload or a user, and each label has only a few values. All values are constants, except
 those of `secret_namespace`, which names the largest namespaces and those near a limit.
 
-docs/internals/metrics.md lists all metrics, and is generated from their descriptions here. docs/reference/metrics.md
-says how to read those that an operator graphs.
+The descriptions here are the reference for users, as HELP lines. docs/internals/metrics.md is generated from them.
 """
 
 import contextlib

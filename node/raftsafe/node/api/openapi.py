@@ -10,7 +10,7 @@ from raftsafe.model import basic
 from raftsafe.model.api.answers import Problem
 from raftsafe.model.api.queries import ReadQuery
 from raftsafe.model.api.requests import Nothing, Values
-from raftsafe.model.api.routes import BACKUP_TYPE, ROUTES, STALE, AnyRoute
+from raftsafe.model.api.routes import BACKUP_TYPE, ROUTES, STALE, AnyRoute, Need
 from raftsafe.sidecar.wire.reasons import STATUS
 
 Json = dict[str, Any]
@@ -59,7 +59,7 @@ def document() -> Json:
             "title": "raftsafe admin API",
             "version": "1",
             "description": "Any node serves requests. A change is durable on a majority of the nodes before it is "
-            "acknowledged.",
+            "acknowledged. Each operation names the RBAC permissions that it requires, in the API group raftsafe.io.",
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
         "security": [{"bearer": []}],
@@ -87,8 +87,8 @@ def _operation(route: AnyRoute, schemas: dict[Any, Json]) -> Json:
     parameters = [_IDEMPOTENCY_KEY] if "key_reused" in route.errors else []
     parameters += [_query_parameter(field) for field in msgspec.structs.fields(route.query)]
     operation: Json = {"operationId": route.operation, "summary": summary}
-    if description:
-        operation["description"] = description
+    paragraphs = [_permissions(route), description]
+    operation["description"] = "\n\n".join(filter(None, paragraphs))
     if parameters:
         operation["parameters"] = parameters
     if route.body is not Nothing:
@@ -96,6 +96,21 @@ def _operation(route: AnyRoute, schemas: dict[Any, Json]) -> Json:
     if route.open:
         operation["security"] = []
     return operation | {"responses": _responses(route, schemas)}
+
+
+def _permissions(route: AnyRoute) -> str:
+    """Say which permissions a route always requires. Its own text has those that depend on the request."""
+    if route.open:
+        return "Requires no token."
+    if not route.needs:
+        return ""
+    return f"Requires {' and '.join(map(_permission, route.needs))}."
+
+
+def _permission(need: Need) -> str:
+    resource = f"{need.resource}/{need.subresource}" if need.subresource else need.resource
+    name = f" (resource name `{need.name}`)" if need.name else ""
+    return f"{need.verb} on {resource}{name}"
 
 
 def _query_parameter(field: msgspec.structs.FieldInfo) -> Json:

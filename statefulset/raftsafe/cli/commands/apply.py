@@ -110,6 +110,9 @@ def apply(
     A secret that already matches the file is not changed, and gets no new version. A value whose canary was undone is
     tried again. A file with values in it is itself a secret: keep it in memory (/dev/shm), or refer to other files
     from it.
+
+    A secret that you remove from the file stays in the store. To detect drift, read the output of --dry-run --json,
+    which exits with 0 even if it finds differences.
     """
     secrets = apply_files.read_secrets(paths, namespace or "")
     if allow_suspicious:

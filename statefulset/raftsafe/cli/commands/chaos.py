@@ -219,6 +219,8 @@ def pods(
     It creates a temporary namespace with one writer pod and several reader pods, and removes it at the end, even after
     Ctrl-C. The store's other secrets are not read. It requires nearly all permissions of a cluster admin.
 
+    If it is killed, run `kubectl delete namespace -l raftsafe.io/chaos`, and `safe purge` that namespace's secrets.
+
     \b
       safe chaos pods --namespace raftsafe
       safe chaos pods --namespace raftsafe --force --duration 10m --sequence serial --percentage 100

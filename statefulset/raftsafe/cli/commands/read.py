@@ -186,6 +186,10 @@ def list_(
     For --unused, a CronJob or a workload with no replicas counts as a use. If a secret may have a user that you cannot
     see, it is not listed, and a note says why (`unknown` in --json). Custom kinds that you may not list are only named
     in a note (`unchecked_kinds`).
+
+    An unused secret may still be needed: by a person or a pipeline that reads it with `safe`, by a manifest that is not
+    applied now, such as a Helm hook, or by pods that a program creates on demand. So remove it with `safe delete`,
+    which can be undone, rather than with `safe purge`.
     """
     if unused and local:
         raise usage("--unused cannot be combined with --local", "an outdated copy may lack the grant to a workload")

@@ -203,7 +203,8 @@ def resume(
     were not checked are named. If one fails, the value is undone, unless the pod was removed meanwhile: its successor
     is then checked. For a SafeSecret, --check waits until its spec is stored, and fails if that is refused.
 
-    In a pipeline, pass the version of your put as --if-version, because another job may have replaced it.
+    In a pipeline, pass the version of your put as --if-version, because another job may have replaced it. If the
+    application needs more than five seconds to reload a file, let COMMAND wait for that.
 
     \b
       safe rollout resume shop/payments --if-version 4 --check ./smoke-test --workload web

@@ -55,6 +55,8 @@ def run(items: Sequence[str], namespace: str | None, timeout: float) -> None:
     Fields are selected and named as in the annotation raftsafe.io/env. A variable that controls programs, such as PATH
     or LD_PRELOAD, is refused unless you name it. No value is written to a disk or passed as an argument.
 
+    The program gets the newest version, even during a canary.
+
     It needs the permission of `safe get --reveal`, and is audited in the same way. The exit code is the program's, or
     127 if that is not found, or 126 if it cannot be started.
     """

@@ -54,6 +54,8 @@ def history(name: str, pods: bool, local: bool, as_json: bool, timeout: float) -
     means that the store has not recorded the author, or has not kept the version before. Long lists of fields are
     counted, and --json names them all. STATE includes how the canary of a version has ended.
 
+    Granting or deleting a secret creates no version, so look for those changes in the audit log.
+
     With --pods it queries every node and shows whether any pod still uses an older version, so that you know when an
     old password can be disabled. With a kubeconfig it also checks which pods exist. Pods that were lost with a member
     or a Kubernetes node are named, because they may still run.

@@ -64,7 +64,7 @@ def find(user: KubeconfigUser, namespace: str) -> StoreTarget:
     """Return the store in `namespace`. Raise ClientError if there is none that a run can use."""
     api = user.api
     where = f"namespace {namespace} of context {user.context}"
-    hint = f"a cluster admin has this permission: see {DOCS}/reference/commands.md"
+    hint = "a cluster admin has this permission"
     with tunnel.as_client_errors(f"the store in {where} cannot be inspected", hint):
         statefulset = api.get(kube_paths.STATEFUL_SETS.one(namespace, STATEFULSET))
         webhook = api.get(kube_paths.MUTATING_WEBHOOKS.named(WEBHOOK))

@@ -1,3 +1,7 @@
+# null means that you have not chosen a value. If the installed store has that option, an upgrade fails instead of
+# dropping it. To drop an option, set its value to the default, such as "", false or 3.
+# The chart rejects unknown keys, but accepts `global` and `enabled` for a parent chart.
+
 # The number of store nodes, by default 3. Set it to 5 if the store must survive the loss of two store nodes at once.
 replicas: $replicas
 

@@ -1,7 +1,7 @@
 """The route table matches the router, the permissions, the OpenAPI document and the handlers."""
 
 import base64
-from pathlib import Path
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -138,14 +138,10 @@ def test_permission_is_formatted_for_messages():
 
 
 @EVERY
-def test_api_page_lists_every_route_with_its_permissions(route: Route):
-    page = (Path(__file__).parents[4] / "docs" / "reference" / "api.md").read_text("utf-8")
-    rows = [line for line in page.splitlines() if line.startswith("| `")]
-    one = "/v1/secrets/NS/NAME"
-    path = route.path.replace("{namespace}", "NS").replace("{name}", "NAME").replace("{serviceaccount}", "ACCOUNT")
-    short = f"`{route.method} {path.replace(one, '…')}`"
-    row = [row for row in rows if short in row or f"`{route.method} {path}`" in row or f"`{path}`" in row]
-    assert len(row) == 1, short
-    for need in route.needs:
+def test_the_document_names_every_permission_of_a_route(route: Route):
+    description = DOCUMENT["paths"][route.path][route.method.lower()]["description"]
+    for need in (*route.needs, *route.asks):
         what = f"{need.resource}/{need.subresource}".rstrip("/")
-        assert f" {need.verb} " in row[0] and f"`{what}`" in row[0], short
+        assert re.search(rf" {need.verb} on {what}(?!/)", description)
+        assert not need.name or f"`{need.name}`" in description
+    assert ("Requires no token." in description) == route.open
