@@ -1,6 +1,6 @@
 """The two ways to install an older store with default options and backups, to upgrade it, and to roll it back.
 
-The commands of the upgrade are those of docs/upgrading.md.
+The commands of the upgrade are those of docs/upgrading.md, or of the changelog's newest entry.
 """
 
 import abc
@@ -20,12 +20,13 @@ OLD: Final = tuple(shlex.split(os.environ.get("RAFTSAFE_UPGRADE_FROM", "")))
 """The `safe` of the older version."""
 SCHEDULE: Final = "17 3 * * *"
 _OLD_INSTALL: Final = shlex.join([*OLD, "install", "--backup", SCHEDULE, *images.install_options(images.OLD_TAG)])
-_GUIDE: Final = (host.ROOT / "docs" / "upgrading.md").read_text("utf-8")
+GUIDE: Final = (host.ROOT / "docs" / "upgrading.md").read_text("utf-8")
+NEWEST_CHANGES: Final = (host.ROOT / "CHANGELOG.md").read_text("utf-8").split("\n## ")[1]
 
 
-def guide_block(text: str) -> str:
-    """Return the one shell block of the guide that contains `text`."""
-    (found,) = (each for each in re.findall(r"```sh\n(.*?)\s*```", _GUIDE, re.DOTALL) if text in each)
+def block(page: str, text: str) -> str:
+    """Return the one shell block of a page that contains `text`."""
+    (found,) = (each for each in re.findall(r"```sh\n(.*?)\s*```", page, re.DOTALL) if text in each)
     return str(found)
 
 
@@ -39,7 +40,7 @@ class Installer(abc.ABC):
     def install_old(self) -> None: ...
 
     @abc.abstractmethod
-    def upgrade(self) -> None: ...
+    def upgrade(self, page: str) -> None: ...
 
     @abc.abstractmethod
     def roll_back(self) -> None: ...
@@ -56,8 +57,8 @@ class Kubectl(Installer):
     def install_old(self) -> None:
         self.shell(f"{_OLD_INSTALL} | kubectl apply -f -")
 
-    def upgrade(self) -> None:
-        self.shell(guide_block("safe install | kubectl apply"))
+    def upgrade(self, page: str) -> None:
+        self.shell(block(page, "safe install | kubectl apply"))
 
     def roll_back(self) -> None:
         self.install_old()
@@ -68,9 +69,9 @@ class Helm(Installer):
         self.shell(f"{_OLD_INSTALL} --chart old-chart")
         self.shell(f"helm install raftsafe ./old-chart --namespace {STORE} --create-namespace")
 
-    def upgrade(self) -> None:
+    def upgrade(self, page: str) -> None:
         """The backups are an option of the old chart, which Helm does not remember. So it first names their flag."""
-        commands = f"rm -rf raftsafe-chart\n{guide_block('helm upgrade')}"
+        commands = f"rm -rf raftsafe-chart\n{block(page, 'helm upgrade')}"
         try:
             self.shell(commands)
         except LabError as refusal:

@@ -1,4 +1,6 @@
-"""Upgrades a store of the last release as the manual says, rolls it back, and upgrades it again: with kubectl, and with Helm.
+"""Upgrades a store of the last release as the changelog says, rolls it back, and upgrades it again as the manual says.
+
+It does so with kubectl, and with Helm.
 
 The store has default options and backups. Its users are a moved Helm release under continuous requests, an application
 that watches a file, and SafeSecrets. This file replaces test_life.py if RAFTSAFE_UPGRADE_FROM names the `safe` of that
@@ -28,12 +30,14 @@ from .charts.namespace import Namespace
 from .documents import APP, IMAGES, LAB, SAFE, STORE, Document, is_ready, workload
 from .driver import PATIENCE, PODS, REASON, Driver, said
 from .healing.store import Store
-from .installers import OLD, SCHEDULE, Helm, Installer, Kubectl, guide_block
+from .installers import GUIDE, NEWEST_CHANGES, OLD, SCHEDULE, Helm, Installer, Kubectl, block
 from .steps import WAITS, becomes_usable, uids, uninstalls_completely
 
 pytestmark = pytest.mark.skipif(bool(REASON), reason=REASON or "a cluster is there")
 OLD_HOOK = ["/.raftsafe/variables/..safe-env", "--exec", "/.raftsafe", report.PROGRAM, "hook"]
 """The manual of 0.11.0 has users put the launcher in front of a backup hook."""
+WITH_OLD_SAFE = f'safe() {{ {shlex.join(OLD)} "$@"; }}\n'
+"""Makes the shell commands that follow it use the `safe` of the last release."""
 FOREIGN = f"{LAB}/ca"
 """Another team's secret, which the Deployment `batch` reads without naming it."""
 WATCHES = """
@@ -147,7 +151,7 @@ def release(installer: Installer, tmp_path_factory: pytest.TempPathFactory) -> I
     release = Release(Namespace(Store(lab), "upgrade", PATIENCE), Chart("RollingUpdate"), folder)
     release.install()
     release.set_values(existingSecret="db")
-    release.shell(f'safe() {{ {shlex.join(OLD)} "$@"; }}\n{release.page.prepare}')
+    release.shell(WITH_OLD_SAFE + release.page.prepare)
     values = yaml.safe_load((folder / "raftsafe.yaml").read_text())
     values["podAnnotations"][BACKUP_HOOK] = json.dumps(OLD_HOOK)
     (folder / "raftsafe.yaml").write_text(yaml.safe_dump(values))
@@ -205,9 +209,13 @@ def test_the_last_release_stores_safesecrets_with_delete(driver: Driver, before:
 
 
 @pytest.mark.usefixtures("failures")
-def test_the_check_before_the_upgrade_names_only_the_workload_that_would_lose_a_file(driver: Driver) -> None:
-    said(driver.safe("doctor", account=""))
+def test_the_check_before_the_upgrade_names_only_the_workload_that_would_lose_a_file(
+    driver: Driver, installer: Installer
+) -> None:
+    said(installer.shell(WITH_OLD_SAFE + block(NEWEST_CHANGES, "safe backup save")))
+    assert len(list(installer.folder.glob("*.backup"))) == 1
     driver.program = SAFE
+    said(installer.shell(block(NEWEST_CHANGES, "safe sidecars")))
     nodes = json.loads(driver.safe("status", "--json"))["nodes"]
     if nodes[0]["newest_level"] < Level.PLANS:  # a later commit has never delivered that file
         (warning,) = upgrade_warnings(driver)
@@ -221,8 +229,9 @@ def test_the_check_before_the_upgrade_names_only_the_workload_that_would_lose_a_
 def test_nodes_are_replaced_one_at_a_time_while_it_is_written(
     driver: Driver, installer: Installer, before: dict[str, Any]
 ) -> None:
-    before["number"] = replaces_nodes(driver, installer.upgrade, before["number"])
+    before["number"] = replaces_nodes(driver, lambda: installer.upgrade(NEWEST_CHANGES), before["number"])
     assert node_images(driver) == {IMAGES["node"]}
+    said(installer.shell(block(NEWEST_CHANGES, "safe doctor -f")))
 
 
 def test_the_rollback_works_in_the_same_way(driver: Driver, installer: Installer, before: dict[str, Any]) -> None:
@@ -233,9 +242,9 @@ def test_the_rollback_works_in_the_same_way(driver: Driver, installer: Installer
 def test_the_upgrade_works_again_after_the_rollback(
     driver: Driver, installer: Installer, before: dict[str, Any]
 ) -> None:
-    before["number"] = replaces_nodes(driver, installer.upgrade, before["number"])
+    before["number"] = replaces_nodes(driver, lambda: installer.upgrade(GUIDE), before["number"])
     assert node_images(driver) == {IMAGES["node"]}
-    said(installer.shell(guide_block("safe doctor -f")))
+    said(installer.shell(block(GUIDE, "safe doctor -f")))
 
 
 def test_the_old_sidecars_are_served_by_the_new_nodes(driver: Driver, before: dict[str, Any], release: Release) -> None:
@@ -302,7 +311,5 @@ def test_the_doctor_finds_nothing_wrong(driver: Driver) -> None:
 
 def test_uninstall_leaves_nothing(driver: Driver, installer: Installer, release: Release) -> None:
     installer.shell(f"kubectl delete safesecrets --all -A; kubectl delete namespace {release.namespace.name}")
-    # This version has no such policy. The changelog says to delete it.
-    kinds = "validatingadmissionpolicy,validatingadmissionpolicybinding"
-    installer.shell(f"kubectl delete {kinds} raftsafe-control-evictions --ignore-not-found")
+    said(installer.shell(block(NEWEST_CHANGES, "kubectl delete validatingadmissionpolicy")))
     uninstalls_completely(driver, "--backup", SCHEDULE)

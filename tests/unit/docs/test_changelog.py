@@ -1,8 +1,7 @@
 """CHANGELOG.md covers every release, and its links work.
 
-A release's headings are Security, Action required, Added and Fixed. The areas under Fixed are, in this order: Canaries
-and rollouts; Rotation and appliers; Pods; Doctor and warnings; Commands; SafeSecrets and safe-control; Store nodes;
-Backups and recovery; Manual and Python interface.
+The newest entry begins with the steps of the upgrade, whose commands tests/e2e/test_upgrade.py types. The earlier entries
+keep only the steps and security notices that an upgrade from before them still needs.
 """
 
 import re
