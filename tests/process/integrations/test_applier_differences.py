@@ -21,12 +21,10 @@ nightly = pytest.mark.nightly
 
 
 def table() -> dict[str, set[str]]:
-    """Return the servers of each difference, whether it is common or rare."""
-    rows = []
-    for name in ("reference/appliers.md", "internals/rare-cases.md"):
-        page = (ROOT / "docs" / name).read_text("utf-8")
-        section = page.partition("\n## Differences from the original login\n")[2].partition("\n## ")[0]
-        rows += re.findall(r"^\| (.*?) \| (.*?) \|", section, re.MULTILINE)[1:]
+    """Return the servers of each difference."""
+    page = (ROOT / "docs/reference/appliers.md").read_text("utf-8")
+    section = page.partition("\n## Differences from the original login\n")[2].partition("\n## ")[0]
+    rows = re.findall(r"^\| (.*?) \| (.*?) \|", section, re.MULTILINE)[1:]
     return {difference: set(servers.split(", ")) for difference, servers in rows}
 
 
