@@ -63,6 +63,7 @@ class ListQuery(ReadQuery, frozen=True, kw_only=True):
     generated: Annotated[bool, about("Only secrets with fields that the store generates.")] = False
     applier: Annotated[bool, about("Only secrets that have an applier.")] = False
     expiring: Annotated[bool, about("Only secrets with a certificate or window that has ended or ends soon.")] = False
+    changed_after: Annotated[Count, about("Only secrets whose last change has a higher log index.")] = 0
     risks: _Risks = False
 
 

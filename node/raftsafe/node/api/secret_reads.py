@@ -34,7 +34,7 @@ COUNT_DELIVERED_COST: Final = 100
 COMPARED_BYTES_PER_UNIT: Final = 32 << 10
 """The bytes that one rate limit unit pays for when versions are compared."""
 SCANNED_SECRETS_PER_UNIT: Final = 1000
-"""The secrets that one rate limit unit pays for when the store is searched for expiring ones."""
+"""The secrets that one rate limit unit pays for when the store is searched for expiring or changed ones."""
 
 
 async def get(api: AdminApi, call: Call[Nothing, GetQuery]) -> Secret:
@@ -147,10 +147,12 @@ async def list_page(api: AdminApi, call: Call[Nothing, ListQuery]) -> Page:
     prefix = f"{query.namespace}/{query.prefix}" if query.namespace else query.prefix
     # One rate limit unit pays for ten secrets of a page.
     api.limits.charge(query.limit // 10)
+    if query.changed_after:
+        api.limits.charge(len(store) // SCANNED_SECRETS_PER_UNIT)
     await api.prepare_read(query)
     due = await _expiring_by_secret(api, query) if query.expiring else {}
     # A filtered list is paged here, by taking the first names after `query.after`. The store pages an unfiltered one.
-    if query.canary or query.generated or query.applier or query.expiring:
+    if query.canary or query.generated or query.applier or query.expiring or query.changed_after:
         matching = _matching_records(store, query, due)
         remaining = (record for record in matching if record.name.startswith(prefix) and record.name > query.after)
         page: Sequence[Record] = heapq.nsmallest(query.limit, remaining, key=lambda record: record.name)
@@ -193,8 +195,12 @@ def _matching_records(store: Store, query: ListQuery, due: Iterable[str]) -> lis
         records = store.canaries()
     elif query.generated:
         records = store.generated()
-    else:
+    elif query.applier:
         records = store.with_applier()
+    else:
+        records = store.changed_after(query.changed_after)
+    if query.changed_after:
+        records = [record for record in records if record.index > query.changed_after]
     if query.generated:
         records = [record for record in records if record.rotation is not None]
     return [record for record in records if record.attributes.applier] if query.applier else records

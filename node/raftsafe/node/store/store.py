@@ -328,6 +328,10 @@ class Store:
         """Return the secrets that have an applier, deleted ones included."""
         return [self._as_presumed(self._state.records[name]) for name in self._state.with_applier]
 
+    def changed_after(self, index: int) -> list[Record]:
+        """Return the secrets that a later log entry has changed. This scans all secrets."""
+        return [self._as_presumed(record) for record in self._state.records.values() if record.index > index]
+
     @property
     def generates(self) -> bool:
         """Whether any secret has generated fields or an applier."""

@@ -133,6 +133,15 @@ class Store:
         for page in self._client.pages(ListQuery(limit=MAX_PAGE)):
             yield from page.data.secrets
 
+    def applied_index(self) -> int:
+        """Return the log index that one node has reached. This does not wait for an unavailable store."""
+        return self._client.get(routes.STATUS).data.applied
+
+    def changed_after(self, index: int) -> list[str]:
+        """Name the secrets that a later log entry has changed. This does not wait for an unavailable store."""
+        query = ListQuery(changed_after=index, consistency="local", limit=MAX_PAGE)
+        return [secret.name for page in self._client.pages(query) for secret in page.data.secrets]
+
     def canaries(self) -> dict[str, Canary]:
         """Return the canaries by secret. This does not wait for an unavailable store, so that other tasks can run."""
         return canaries.list_canaries(self._client)

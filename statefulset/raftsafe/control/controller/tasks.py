@@ -13,7 +13,7 @@ import logging
 import math
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
@@ -81,6 +81,7 @@ class PeriodicTask(enum.StrEnum):
     RESTARTS = "restarts"
     PLANS = "plans"
     CANARIES = "canaries"
+    WRITES = "writes"
     CRASHES = "crashes"
     LOGINS = "logins"
     SERVICES = "services"
@@ -115,6 +116,7 @@ PERIOD_SECONDS: Final = {
     PeriodicTask.RESTARTS: 10.0,
     PeriodicTask.PLANS: canary_poll.IDLE_SECONDS,
     PeriodicTask.CANARIES: 5.0,
+    PeriodicTask.WRITES: 2.0,
     PeriodicTask.CRASHES: 15.0,
     PeriodicTask.LOGINS: 300.0,
     PeriodicTask.SERVICES: 10.0,
@@ -127,6 +129,13 @@ CONFIG_MAPS: Final = kube_paths.CONFIG_MAPS.everywhere()
 def _turn_group(task: Task) -> str | None:
     """Return the namespace in whose turn a task runs, or None for a task that precedes all SafeSecrets."""
     return task.namespace if isinstance(task, SecretTask) else None
+
+
+def _delay_after(error: ClientError) -> float:
+    """Return the seconds until a poll that the store has refused is repeated. Raises UnavailableError otherwise."""
+    if error.exit_code == UNAVAILABLE or error.is_token_refused:
+        raise UnavailableError(error.message) from None
+    return REFUSED_RETRY_SECONDS
 
 
 class Tasks:
@@ -170,6 +179,8 @@ class Tasks:
         self._canaries = CanaryEvents(api, store, webhooks)
         self._poll = canary_poll.CanaryPoll(store, now)
         self._edits = Edits()
+        # The log index up to which the store's writes have queued their SafeSecrets.
+        self._followed_index: int | None = None
         self._replacements = Replacements(api, Replacer(api, store, namespace), replace_after)
         self._members = Members(api, store, namespace, self._refusals, disruptions, now)
         self._ca = ca
@@ -290,6 +301,8 @@ class Tasks:
         """
         if task == PeriodicTask.PLANS:
             self.add(task, self._follow_canaries())
+        elif task == PeriodicTask.WRITES:
+            self.add(task, self._follow_writes())
         elif task == PeriodicTask.NAMESPACES:
             self.add(task, self._follow_namespaces())
         elif isinstance(task, PeriodicTask):
@@ -344,12 +357,8 @@ class Tasks:
         try:
             polled = self._poll.poll()
         except ClientError as error:
-            if error.exit_code == UNAVAILABLE or error.is_token_refused:
-                raise UnavailableError(error.message) from None
-            return REFUSED_RETRY_SECONDS  # the task CANARIES logs the refusal
-        for name in polled.changed:
-            if name in self._edits:
-                self.add(SecretTask(*name.split("/", 1)))
+            return _delay_after(error)  # the task CANARIES logs a refusal
+        self._queue_safesecrets(polled.changed)
         if polled.changed:
             self.add(PeriodicTask.CANARIES)
         if polled.has_any_ended and self._restart_asked:
@@ -358,6 +367,31 @@ class Tasks:
         if self._restart_asked:
             self._restarts.follow_plans(polled.canaries)
         return polled.next_seconds
+
+    def _follow_writes(self) -> float:
+        """Queue the SafeSecrets whose secrets have changed in the store, and return the seconds until the next poll.
+
+        A purge is not listed, and a write can be missed if the two requests reach different nodes. The SafeSecret's own
+        interval covers both.
+        """
+        if not self._edits:
+            self._followed_index = None
+            return PERIOD_SECONDS[PeriodicTask.WRITES]
+        try:
+            index = self._store.applied_index()
+            if self._followed_index is None:  # the secret of any SafeSecret may have changed since it was reconciled
+                self._queue_safesecrets(self._edits.names())
+            elif index > self._followed_index:
+                self._queue_safesecrets(self._store.changed_after(self._followed_index))
+        except ClientError as error:
+            return _delay_after(error)
+        self._followed_index = index  # also a lower one, because the log of a recreated store starts again
+        return PERIOD_SECONDS[PeriodicTask.WRITES]
+
+    def _queue_safesecrets(self, secrets: Iterable[str]) -> None:
+        for name in secrets:
+            if name in self._edits:
+                self.add(SecretTask(*name.split("/", 1)))
 
     def _follow_namespaces(self) -> float:
         """Revoke the grants of deleted namespaces, and return the seconds until the next check."""

@@ -9,6 +9,7 @@ from raftsafe.control.controller.tasks import PeriodicTask, SecretTask, Tasks
 from raftsafe.kube.api import Api, utc_now
 from raftsafe.kube.endpoint import in_cluster
 from raftsafe.model.attributes import KEPT
+from raftsafe.node.kube.reviews import User
 
 from ....fakes.manual_clock import ManualClock
 from .leader import entry
@@ -19,7 +20,8 @@ __all__ = ["put", "server", "start_control"]  # fixtures
 pytestmark = pytest.mark.slow
 
 KEY = ("raftsafe.io", "safesecrets", "shop", "db")
-FOLLOWED = (PeriodicTask.PLANS, PeriodicTask.RESTARTS, SecretTask("shop", "db"))
+CONTROL = "system:serviceaccount:raftsafe:safe-control"
+FOLLOWED = (PeriodicTask.PLANS, PeriodicTask.WRITES, PeriodicTask.RESTARTS, SecretTask("shop", "db"))
 
 
 class Worker:
@@ -81,6 +83,30 @@ def test_status_follows_the_verdict_within_half_a_second(api, server, leader, pu
         worker.run(0.5)
         reasons.append(api.cluster.read(*KEY)["status"]["conditions"][0]["reason"])
     assert reasons == ["CanaryBlocked", "Stored"]
+
+
+def test_status_follows_a_write_without_a_canary_and_its_rollback_within_seconds(api, server, store, worker):
+    def ready():
+        worker.run(2.05)
+        return api.cluster.read(*KEY)["status"]["conditions"][0]["status"]
+
+    async def as_control(_token):
+        return User(CONTROL)
+
+    as_user = server.node.authorizer.authenticate
+    server.node.authorizer.rights[CONTROL] = {("*", "*", "*", "*")}
+    server.node.authorizer.authenticate = as_control
+    sealed = seal(server.node.sealing.public, SECRET, {"value": b"leaked"})
+    api.cluster.put(*KEY[:2], manifest(SECRET, sealed, (), KEPT, "Retain"))
+    worker.see_spec("db")
+    assert [ready(), ready()] == ["True", "True"]
+    rollback = {"to": server.node.store.get(SECRET).version}
+    emergency = {"fields": {"value": "ZnJlc2g="}, "no_canary": True}
+    for method, path, body, status in (("PATCH", "", emergency, "False"), ("POST", "/rollback", rollback, "True")):
+        server.node.authorizer.authenticate = as_user
+        store.change(method, f"/v1/secrets/{SECRET}{path}", body)
+        server.node.authorizer.authenticate = as_control
+        assert ready() == status
 
 
 def test_new_specs_come_before_periodic_tasks_and_the_resources_of_a_new_watch(worker):

@@ -21,6 +21,9 @@ class Edits:
     def __bool__(self) -> bool:
         return bool(self._specs)
 
+    def names(self) -> list[str]:
+        return list(self._specs)
+
     def record(self, name: str, metadata: Mapping[str, Any], now_ms: int) -> bool:
         """Remember a resource, and return whether its spec has just been applied."""
         spec = metadata.get("uid", ""), metadata.get("generation", 0)

@@ -71,7 +71,7 @@ POLL_SECONDS: Final = 5.0
 BLOCKED_RETRY_SECONDS: Final = 30.0
 """The delay while the store's volume is full, its storage level is too low for the spec, or it refuses the token."""
 RESYNC_SECONDS: Final = 300.0
-"""The delay for a resource that is in sync or was rejected. Drift is repaired within this time."""
+"""The delay for a resource that is in sync or was rejected. A write to its secret ends it (tasks.py)."""
 RETAIN_HINT: Final = (
     "fix the cause, or delete only the resource and leave the secret in the store: kubectl patch safesecret -n "
     '{namespace} {name} --type merge -p \'{{"spec":{{"deletionPolicy":"Retain"}}}}\''
