@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from raftsafe.control.injector import entrypoint, needs, pod_files, pods, restored, signals, variables
-from raftsafe.control.injector.annotations import PREFIX, REPLACE_SECRETS, VARIABLES, Options
+from raftsafe.control.injector.annotations import PREFIX, REPLACE_SECRETS, VARIABLES, Options, list_items
 from raftsafe.control.injector.pods import Pod
 from raftsafe.model.kube.pods import replacement_of
 
@@ -19,6 +19,7 @@ _SWITCHES: Final = frozenset({"true", "yes", "on", "enabled", "all", "auto"})
 def find(pod: Pod, options: Options, namespace: str) -> Iterator[str]:
     """Yield each mistake with its remedy. Validate the options, and rewrite the references, first."""
     yield from _in_replaced_names(options)
+    yield from _in_empty_list(pod, options)
     if not needs.needs_sidecar(pod, options):
         return  # the annotations are meant for a chart's other pods
     yield from _in_entrypoint(pod)
@@ -54,6 +55,16 @@ def _in_replaced_names(options: Options) -> Iterator[str]:
     switches = sorted(_SWITCHES.intersection(options.replace_secrets))
     if switches and not ((replaced := replacement_of(options.environment)) and replaced.referenced()):
         yield f'annotation {PREFIX}{REPLACE_SECRETS}: "{switches[0]}" replaces nothing; list the names of the Secrets'
+
+
+def _in_empty_list(pod: Pod, options: Options) -> Iterator[str]:
+    """An empty list, as from a chart's missing value, must not stand for every secret."""
+    key = f"{PREFIX}secrets"
+    listed = (pod["metadata"].get("annotations") or {}).get(key)
+    if listed is None or list_items(listed) or options.limits_secrets:
+        return
+    if pods.sidecar(pod) is None:  # a sidecar that the pod has already keeps its own list
+        yield f"annotation {key} is empty; list the pod's secrets, or remove it to get all that its namespace grants it"
 
 
 def _unused_in_mode(options: Options) -> Iterator[str]:

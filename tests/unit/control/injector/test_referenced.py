@@ -57,6 +57,13 @@ def test_each_kind_of_reference_requests_its_secret_and_no_other(base, annotatio
         assert [name for name in names if pod_facts.template_requests(document, "shop", "", name)] == ["shop/db"]
 
 
+@pytest.mark.parametrize("empty", ["", " ", ","])
+def test_an_empty_list_never_requests_everything(empty):
+    listed = {"raftsafe.io/secrets": empty}
+    assert "raftsafe.io/secrets is empty" in denial(pod(listed))
+    assert settings(injected(pod(listed | {"raftsafe.io/env": "db"}, containers=[web()]))).secrets == ("shop/db",)
+
+
 def test_a_pod_without_references_gets_a_sidecar_only_when_another_webhook_adds_one():
     created = injected(pod(ONLY))
     assert created["spec"] == pod()["spec"] and injected(created) == created
