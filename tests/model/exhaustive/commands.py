@@ -68,13 +68,14 @@ async def send(world: World, route, body=None, **more) -> dict:
 
 
 def _insisting(world: World, body):
-    """An applier without an overlap must be asked for, as must a put that skips one. Their states are explored too."""
+    """An applier without an overlap must be asked for, as must a write that skips one. Their states are explored too."""
     if isinstance(body, requests.Apply):
         return replace(body, secrets=tuple(_insisting(world, each) for each in body.secrets))
     if not isinstance(body, requests.Put | requests.Patch | requests.Declared):
         return body
     has_applier = body.applier or (world.record and world.record.attributes.applier)
-    skips_overlap = isinstance(body, requests.Put) and body.overlap
+    patches_key = isinstance(body, requests.Patch) and body.fields.keys() & PATTERNS.keys()
+    skips_overlap = patches_key or (isinstance(body, requests.Put) and body.overlap)
     return replace(body, allow_suspicious=True) if has_applier or skips_overlap else body
 
 

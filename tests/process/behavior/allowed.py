@@ -71,6 +71,7 @@ def _write_that_would_lose_something_is_refused(found: Difference) -> bool:
         "this put would remove": verb == "put" and "user" in found.before.value,
         "its former workloads": verb in ("put", "apply") and found.before.is_deleted,
         "pods would lose": verb in ("put", "patch") and is_scheduled,
+        "this patch would turn its": verb == "patch" and not {"--field", "--remove"}.isdisjoint(found.command.words),
         "would not go back": verb == "rollback" and found.old.value == found.before.value,
     }
     return any(applies and words in found.new.said for words, applies in causes.items())
@@ -88,7 +89,7 @@ ALLOWED: Final = (
     Allowed(
         "aebad735",
         _write_that_would_lose_something_is_refused,
-        "0.11.0 dropped a field, revived grants, withdrew a value or kept a wrong one, and exited with 0.",
+        "0.11.0 dropped a field or a file, revived grants, withdrew a value or kept a wrong one, and exited with 0.",
     ),
     Allowed("aebad735", _put_keeps_a_start_time, "0.11.0 cleared the validity window that a put did not name."),
     Allowed(

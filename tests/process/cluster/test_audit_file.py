@@ -78,7 +78,7 @@ def changes(cluster: Audited) -> None:
         assert cluster.safe("put", name, "--for", "demo/web", stdin=VALUE, env=only).code == 0
         assert cluster.safe("put", name, "--if-version", "99", stdin=VALUE, env=only).code == 1
         assert VALUE.decode() in cluster.safe("get", name, "--reveal", env=only).out
-        assert cluster.safe("patch", name, "--field", "second", stdin=VALUE, env=only).code == 0
+        assert cluster.safe("patch", name, "--field", "second", "--allow-suspicious", stdin=VALUE, env=only).code == 0
         with cluster.client(nodes=[cluster.names[number]]) as client, pytest.raises(ClientError) as refused:
             client.change("PUT", f"/v1/secrets/{name}", body={"fields": {f"{encoded}/": encoded}})
         assert encoded not in str(refused.value)

@@ -215,14 +215,14 @@ class Commands:
         def patched(one):
             return model.written(one, model.patch(one, {}, window), checks.now())
 
-        self.change(name, ["patch", name, *self.window_options(window)], patched, free=True)
+        words = ["patch", name, *self.window_options(window), "--allow-suspicious"]  # its end may be in the past
+        self.change(name, words, patched, free=True)
 
     def expire(self, name):
         """Time alone takes a secret away."""
         end = (int(time.time()) + 2) * 1000
-        self.change(
-            name, ["patch", name, "--expires", _text(end)], lambda one: model.patch(one, {}, (KEEP, end)), free=True
-        )
+        words = ["patch", name, "--expires", _text(end), "--allow-suspicious"]  # a slow command arrives after that time
+        self.change(name, words, lambda one: model.patch(one, {}, (KEEP, end)), free=True)
         time.sleep(max(0, end / 1000 - time.time()))
         self.settle({})
 

@@ -94,6 +94,43 @@ def test_repeated_put_does_not_replace_the_values_of_an_overlap(run, refused, se
     assert server.node.value(NAME)["key"] != before
 
 
+@pytest.mark.parametrize("verb", ["put", "patch"])
+def test_value_by_hand_does_not_replace_the_values_of_an_overlap(run, refused, server, verb):
+    run(f"put {NAME} --generate key=[a-z]{{32}} --overlap 1h --for shop/web")
+    assert f"safe rotate {NAME}" in refused(f"{verb} {NAME} --field key", "chosen")
+    assert f"safe rotate {NAME}" in refused(f"{verb} {NAME} --field key --generate")
+    run(f"{verb} {NAME} --field key --allow-suspicious", "chosen")
+    run(f"{verb} {NAME} --field key", "chosen")  # a repetition
+    run(f"patch {NAME} --field key --overlap never", "another")
+    assert server.node.value(NAME) == {"key": b"another"}
+
+
+def test_patch_does_not_move_the_file_that_pods_read(run, refused, server):
+    run(f"put {NAME} --for shop/web", "password")
+    assert "into a directory" in refused(f"patch {NAME} --field user", "joe")
+    assert "into a directory" in refused(f"patch {NAME} --generate value=[a-z]{{32}} --overlap 1h")
+    run(f"patch {NAME} --field user --allow-suspicious", "joe")
+    assert "into a file" in refused(f"patch {NAME} --remove user")
+    run(f"revoke {NAME} shop/web")
+    run(f"patch {NAME} --remove user")
+    assert server.node.value(NAME) == {"value": b"password"}
+
+
+def test_mistyped_expiry_does_not_take_the_secret_from_pods(run, refused, server):
+    run(f"put {NAME} --for shop/web", "old")
+    expired = declared(value="old", expires="2020-01-01")
+    for line, value in (
+        (f"patch {NAME} --expires 2020-01-01", ""),
+        (f"patch {NAME} --field value --expires 2020-01-01", "new"),
+        ("apply -f -", expired),
+        ("apply -f - --dry-run", expired),
+    ):
+        assert "is in the past" in refused(line, value)
+    run(f"patch {NAME} --expires 2020-01-01 --allow-suspicious")
+    run("apply -f -", declared(value="old", expires="2020-01-01", **{"for": ["shop/web", "shop/job"]}))
+    assert set(server.node.store.get(NAME).grants) == {"shop/web", "shop/job"}
+
+
 def test_put_of_two_files_does_not_store_only_the_last(safe, server, tmp_path):
     for name in ("crt", "key"):
         (tmp_path / name).write_text(name)

@@ -6,7 +6,7 @@ Checks that depend on stored data are made by the store, in log order.
 
 A deleted secret counts as version 0 for `if_version`. A put or an apply brings it back with the next version number,
 if it names its grants (side_effects.py). It can also be undeleted, purged or lose grants, and any other change gets
-410. A put rejects an expiry time in the past, which a patch and an apply accept.
+410. A put rejects an expiry time in the past. A patch and an apply do so only if pods would lose the secret.
 """
 
 import functools

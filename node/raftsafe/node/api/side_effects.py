@@ -1,16 +1,20 @@
 """Refuses a write that would withdraw a value, hide the new one or revive grants, although it does not say so. Pure.
 
-It judges the outcome that the command would have. So one check serves a put, a patch, an apply and a SafeSecret.
+`refuse` judges the outcome that the command would have. So one check serves a put, a patch, an apply and a SafeSecret.
+The public `check_` functions judge a request instead, because its `allow_suspicious` waives them.
 """
 
+from collections.abc import Set
 from typing import Final
 
 from raftsafe.model import shell, suspicious
-from raftsafe.model.api import requests, routes
+from raftsafe.model.api import routes
+from raftsafe.model.attributes import Attributes
 from raftsafe.model.errors import Rejected
 from raftsafe.node.store import commands
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
+from raftsafe.sidecar.wire import names
 
 _ACTIONS: Final = frozenset(route.action for route in (routes.PUT_SECRET, routes.PATCH_SECRET, routes.APPLY))
 
@@ -49,19 +53,54 @@ def refuse(store: Store, command: commands.Command, *, is_safesecret: bool) -> N
                 _check_grants_are_named(before, write)
 
 
-def check_overlap_holds(record: Record | None, put: requests.Put) -> None:
-    """Raise Rejected if a put generates the values of an overlap anew, as when a pipeline repeats its first put.
+def check_overlap_holds(record: Record | None, change: Attributes, replaced: Set[str]) -> None:
+    """Raise Rejected if a put or a patch replaces the values of an overlap, as when a pipeline repeats its first put.
 
-    `put` has the rotation settings that it keeps. With an applier, a put keeps the old value beside the new one.
+    `change` has the rotation settings that the write keeps, and `replaced` the fields to which it gives other values.
+    With an applier, a write keeps the old value beside the new one.
     """
-    if record is None or record.deleted or not record.grants or record.attributes.applier or put.applier:
+    if record is None or record.deleted or not record.grants or record.attributes.applier or change.applier:
         return
-    regenerated = (put.patterns.keys() - put.fields.keys()) & record.attributes.patterns.keys()
-    if regenerated and put.overlap and record.attributes.overlap:
+    overlapping = replaced & record.attributes.patterns.keys() & change.patterns.keys()
+    if overlapping and change.overlap and record.attributes.overlap:
         name = shell.names(record.name)
-        cause = f"this put would replace {min(regenerated)} without its overlap, so pods would reject the old value"
-        remedy = f"run `safe rotate {name}` for a new value, or `safe patch {name} --rotate-every DURATION`"
+        cause = f"this write would replace {min(overlapping)} without its overlap, so pods would reject the old value"
+        remedy = (
+            f"run `safe rotate {name}` for a new value, with --now if the old one has leaked, or "
+            f"`safe patch {name} --rotate-every DURATION` for a new schedule"
+        )
         raise suspicious.refusal(record.name, cause, remedy)
+
+
+def check_expiry_is_ahead(record: Record | None, change: Attributes, now_ms: int) -> None:
+    """Raise Rejected if a new expiry time has passed already, as with a mistyped year, and pods have the secret."""
+    if record is None or not change.has_expired(now_ms) or change.end_ms == record.attributes.end_ms:
+        return
+    if _is_in_use(record, now_ms):
+        cause = "its expiry time (expires_ms) is in the past, so pods would lose it at once"
+        raise suspicious.refusal(record.name, cause, "specify a future time, or delete or revoke the secret")
+
+
+def check_path_stays(record: Record, fields: Set[str], now_ms: int) -> None:
+    """Raise Rejected if a patch that results in these `fields` turns the pods' file into a directory, or the reverse.
+
+    A secret whose only field is `value` is a file, and any other is a directory.
+    """
+    was_file = dict(record.fields).keys() == {names.PLAIN_FIELD}
+    is_file = fields == {names.PLAIN_FIELD}
+    if was_file == is_file or not _is_in_use(record, now_ms):
+        return
+    if was_file:
+        cause = "this patch would turn its file into a directory, so pods would not find the value at its path"
+        remedy = "store the other fields in a new secret"
+    else:
+        cause = "this patch would turn its directory into a file, so pods would not find the value at its path"
+        remedy = "store the value in a new secret"
+    raise suspicious.refusal(record.name, cause, remedy)
+
+
+def _is_in_use(record: Record, now_ms: int) -> bool:
+    return bool(record.grants) and not record.deleted and record.released().is_valid(now_ms)
 
 
 def _check_present_value_stays(before: Record, after: Record, now_ms: int) -> None:
@@ -76,7 +115,7 @@ def _check_present_value_stays(before: Record, after: Record, now_ms: int) -> No
 
 
 def _check_not_born_expired(before: Record, after: Record, now_ms: int) -> None:
-    """A past expiry that the write itself brings is its author's choice."""
+    """A past expiry that the write itself brings is left to `check_expiry_is_ahead`."""
     only_removes_fields = after.untouched.bit_count() == len(after.fields)
     is_inherited = after.attributes.end_ms in (before.attributes.end_ms, before.settled().attributes.end_ms)
     if after.attributes.has_expired(now_ms) and is_inherited and not only_removes_fields:

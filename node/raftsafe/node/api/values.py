@@ -235,11 +235,14 @@ async def patch(api: AdminApi, call: Call[Patch, Nothing]) -> Written:
         command, fields = _build_patch(api, name, replace(request, canary=True) if lacks_canary else request, origin)
         adds_canary = lacks_canary and bool(fields)
         change = _attribute_change(record, body)
+        if fields and not body.allow_suspicious and body.if_version in (None, record.version):
+            side_effects.check_path_stays(record, fields.keys(), commands.time_ms(origin))
         if body.fields:
             attributes = change.over(record.attributes)  # during a canary, those of the version on trial
             await check_write(api, name, body, fields, attributes, commands.time_ms(origin))
         elif not body.allow_suspicious:
             applier_settings.check(name, record, change)
+            side_effects.check_expiry_is_ahead(record, change, commands.time_ms(origin))
         warnings = check_passwords(api, name, {field: value for field, value in body.fields.items() if value})
         if command is None:
             return None
@@ -283,9 +286,18 @@ async def check_write(
         # A put and an apply clear the rotation settings that their `change` omits.
         applier_settings.check(name, record, change.over(WINDOW_KEPT))
         recovery_key.check_write(name, fields)
-        if isinstance(request, Put):
-            side_effects.check_overlap_holds(record, request)
+        side_effects.check_expiry_is_ahead(record, change, now_ms)
+        if isinstance(request, Put | Patch):  # an apply keeps the values of generated fields
+            side_effects.check_overlap_holds(record, change, _replaced_fields(request, fields, stored))
     await refusals.check(name, request, fields, stored, comparison.Times(now_ms, max(now_ms, not_before_ms or 0)))
+
+
+def _replaced_fields(request: Put | Patch, fields: Fields, stored: refusals.Stored) -> set[str]:
+    """Return the fields that get a value which pods do not have. Only a put generates an existing field anew."""
+    replaced = {field for field in request.fields if not stored.has_already(fields, [field])}
+    if isinstance(request, Put):
+        replaced |= request.patterns.keys() - request.fields.keys()
+    return replaced
 
 
 def fields_to_compare(api: AdminApi, name: str, content: Version | Record) -> Fields | None:

@@ -23,13 +23,12 @@ from raftsafe.cli.input.fields import (
     source_options,
 )
 from raftsafe.client import allowing, attributes, old_store
-from raftsafe.client.advice import write_notes
 from raftsafe.client.errors import REFUSED, ClientError, Tolerating, usage
 from raftsafe.model import kept
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import Written
-from raftsafe.model.attributes import NONE, Attributes
+from raftsafe.model.attributes import Attributes
 from raftsafe.model.errors import EMPTY_VALUE, UNKNOWN_KEY, Rejected
 from raftsafe.model.grants import uncovered
 from raftsafe.sidecar.wire import names
@@ -268,8 +267,6 @@ def patch(
     old_store.refuse_for_patterns(client, body.patterns.values())
     answer = allowing.send(lambda patch: client.send(routes.PATCH_SECRET, name, patch), body, _allowed(sources))
     write_report.after(client, body, answer, values.given_patterns if values else {})
-    if stored is not None:
-        _warn_of_layout(stored, body)
     text = f"{effects.describe_outcome(answer)} ({_describe_patch(values, remove, change)})"
     with following.then_follow(client, [answer]):
         if values is not None:
@@ -278,15 +275,6 @@ def patch(
             answers.show(answer, as_json, text)
         if canary and body.fields:
             _note_canary(client, answer, with_plan=not as_json)
-
-
-def _warn_of_layout(stored: Secret, body: requests.Patch) -> None:
-    before = {field.name for field in stored.fields}
-    settings = body.over(stored.over(NONE))
-    kept_fields = before - stored.reserved
-    removed = {field for field, value in body.fields.items() if value is None}
-    after = {*kept_fields, *body.fields, *settings.patterns, *settings.companions} - removed
-    write_report.warn(stored.name, write_notes.about_layout(before, after))
 
 
 def _allowed(sources: Mapping[str, Any]) -> tuple[str, ...]:

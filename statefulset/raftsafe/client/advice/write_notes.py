@@ -4,12 +4,11 @@ Each names a choice that only the user can make. What is certain to do harm is r
 (node/api/refusals.py), and what may go wrong later is a finding of `safe doctor`. No warning quotes a value.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from raftsafe.model.api.answers_changes import BROUGHT_BACK, CANARY_ADDED, AppliedSecret, Written
 from raftsafe.model.attributes import Attributes
-from raftsafe.sidecar.wire import names
 lazy from raftsafe.model import patterns
 
 Answer = Written | AppliedSecret
@@ -40,16 +39,6 @@ def about_patterns(generated: Mapping[str, str]) -> Iterator[Note]:
 def about_expiry(request: Attributes, now_ms: int) -> Iterator[Note]:
     if request.has_expired(now_ms):
         yield Note("NotDelivered", "it is now expired: no workload gets it any more")
-
-
-def about_layout(before: Collection[str], after: Collection[str]) -> Iterator[Note]:
-    """A secret whose only field is `value` is a file in pods, and any other is a directory."""
-    was_file = set(before) == {names.PLAIN_FIELD}
-    is_file = set(after) == {names.PLAIN_FIELD}
-    if was_file and not is_file:
-        yield Note("FieldsChanged", "workloads had it as one file, and now have a directory with a file for each field")
-    elif is_file and not was_file:
-        yield Note("FieldsChanged", "workloads had it as a directory, and now have one file")
 
 
 def about_answer(answer: Answer) -> Iterator[Note]:

@@ -170,15 +170,6 @@ def test_later_file_wins_for_a_repeated_field(safe, server, tmp_path):
     assert result.code == 0 and server.node.value("a/b") == {"A": b"1", "B": b"2"}
 
 
-def test_patch_reports_that_a_file_becomes_a_directory(safe, server):
-    safe("put", "a/b", stdin=b"old")
-    result = safe("patch", "a/b", "--field", "vlaue", stdin=b"new")
-    assert result.code == 0 and "now have a directory" in result.error
-    assert "now have one file" in safe("patch", "a/b", "--remove", "vlaue").error
-    assert server.node.value("a/b") == {"value": b"old"}
-    assert "a new field" not in safe("patch", "a/b", "--field", "value", stdin=b"new").error
-
-
 def test_value_is_stored_byte_for_byte_with_one_line_of_output(safe, server):
     assert safe("put", "a/b", stdin=b"first").code == 0
     for value, options in ((b"pass word\n", ()), (b"\xff\n", ()), (b"\xef\xbb\xbfx", ("--allow-suspicious",))):

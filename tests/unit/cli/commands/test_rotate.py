@@ -90,13 +90,14 @@ def test_patch_can_replace_one_generated_field_by_another(do, server):
     assert sorted(server.node.value(NAME)) == sorted(server.node.store.get(NAME).attributes.generate) == ["new", "salt"]
 
 
-def test_overlap_for_a_plain_secret_warns_that_its_file_becomes_a_folder(do):
-    do(f"put {NAME} --generate")
+def test_overlap_is_refused_if_it_would_move_the_file_of_a_plain_secret(do):
+    do(f"put {NAME} --generate --for payments/api")
     assert "--generate" in do(f"patch {NAME} --overlap 1h", 1)
-    assert "one file" not in do(f"patch {NAME} --generate --rotate-every 7d")
-    assert "one file" in do(f"patch {NAME} --overlap 1h")
-    assert "one file" not in do(f"patch {NAME} --overlap 2h")
-    assert "one file" in do(f"patch {NAME} --overlap never")
+    do(f"patch {NAME} --generate --rotate-every 7d")
+    assert "into a directory" in do(f"patch {NAME} --overlap 1h", 1)
+    do(f"patch {NAME} --overlap 1h --allow-suspicious")
+    do(f"patch {NAME} --overlap 2h")
+    assert "into a file" in do(f"patch {NAME} --overlap never", 1)
 
 
 def test_dry_run_distinguishes_rotation_changes_from_window_changes(do, tmp_path):

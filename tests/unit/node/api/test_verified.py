@@ -83,7 +83,7 @@ async def test_fact_changes_nothing_else_during_a_canary(api, plain):
 )
 async def test_settings_that_add_fields_are_tried_and_can_be_repeated(api, verified, settings):
     for _ in range(2):
-        answer = await api.call("PATCH", PATH, settings)
+        answer = await api.call("PATCH", PATH, settings | {"allow_suspicious": True})  # the file becomes a directory
         assert (answer.json["version"], warnings(answer)) == (2, ["canary_added"])
         assert holders(api, b"old") == PODS
 
@@ -114,7 +114,8 @@ async def test_no_canary_and_a_rollback_reach_all_pods(api, verified):
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("setting", [None, True])
 async def test_value_that_replaces_an_expired_one_reaches_all_pods(api, verified, way, setting):
-    await api.call("PATCH", PATH, {"expires_ms": api.node.clock.wall_ms() - 1, "always_canary": setting})
+    expired = {"expires_ms": api.node.clock.wall_ms() - 1, "allow_suspicious": True}
+    await api.call("PATCH", PATH, expired | {"always_canary": setting})
     assert warnings(await write(api, way, b"new", expires_ms=None)) == []
     assert holders(api, b"new") == PODS
 

@@ -58,7 +58,7 @@ def test_login_that_is_not_generated_counts_as_ended_once_it_cannot_be_compared(
     shop.write("POST", f"{SECRET}/rotate", force=True)
     for number in range(11):
         assert not shop.restarts(), "the login is known to work"
-        shop.write("PATCH", OTHER, fields={f"note-{number}": "ZGI="})
+        shop.write("PATCH", OTHER, fields={f"note-{number}": "ZGI="}, allow_suspicious=True)
         shop.write("POST", f"{OTHER}/rotate", force=True)
     assert shop.node.store.get(OTHER).find(shop.started["web-0"][OTHER]) is None
     assert shop.restarts() and not shop.restarts()
