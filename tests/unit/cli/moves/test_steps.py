@@ -42,8 +42,12 @@ def move(api, safe, tmp_path):
     placed(api.cluster, {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data})
     api.cluster.delete(("", "pods", "raftsafe", "safe-control-b"))  # it has no containers
     api.cluster.admission = lambda plural, document: injected(document) if plural == "pods" else document
-    file, helm = str(tmp_path / "raftsafe.yaml"), [str(tmp_path / "helm"), "upgrade", "-f", "values.yaml"]
-    return lambda *options: safe("move", "shop/db", "-f", file, *options, "--", *helm)
+    helm = [str(tmp_path / "helm"), "upgrade", "-f", "values.yaml"]
+
+    def move(*options, file="raftsafe.yaml"):
+        return safe("move", "shop/db", "-f", str(tmp_path / file), *options, "--", *helm)
+
+    return move
 
 
 def test_a_move_imports_a_value_that_a_put_would_refuse(move, api, server):
@@ -119,7 +123,7 @@ def test_a_script_that_shares_a_file_runs_until_that_would_take_it_off_the_store
     result = move()
     assert result.code == 1
     assert "would read the Secret shop/db" in result.error
-    assert move("-f", str(tmp_path / "raftsafe.shop.web.yaml")).code == 0
+    assert move(file="raftsafe.shop.web.yaml").code == 0
 
 
 def test_a_new_release_is_only_warned_of_the_file_of_another(move, tmp_path):
