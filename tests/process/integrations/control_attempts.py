@@ -288,7 +288,8 @@ def write_secret(control):
 def write_recovery_key(control):
     for _ in range(2):  # the second write replaces a key
         public = X25519PrivateKey.generate().public_key().public_bytes_raw()
-        yield control.store.put(f"/v1/secrets/{RECOVERY_KEY}", json={"fields": {"value": b64encode(public).decode()}})
+        value = b64encode(b64encode(public)).decode()  # the secret holds the key as text
+        yield control.store.put(f"/v1/secrets/{RECOVERY_KEY}", json={"fields": {"value": value}})
 
 
 @row("Change the user name in a secret that has an applier")

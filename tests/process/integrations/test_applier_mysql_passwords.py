@@ -247,7 +247,7 @@ def test_logins_recover_by_themselves_after_a_third_password_was_forced(app, dat
 
 
 def test_store_makes_room_for_a_change_that_cancels_the_first_canary_of_an_imported_password(app, database, tmp_path):
-    with imported(app, tmp_path / "files") as (store, applier):
+    with imported(app, tmp_path / "files", "--allow-suspicious") as (store, applier):  # it has no overlap yet
         put = "put", "demo/db", "--field", "user", *GENERATED
         store.run("patch", "demo/db", "--always-canary", "no")  # so that a plain put cancels the canary
         # The check never runs, so the canary lasts.

@@ -59,8 +59,8 @@ def test_team_checks_its_own_namespace(tmp_path):
             plane.shell(LET_READ)
             assert "ok writers: no controller" in upgrade(VALUE)  # although the store's value has moved on
             assert "FAIL writers: Secret shop/db" in upgrade(VALUE.upper())
-            assert "the store has a value of that size, which you may not read" in upgrade("y")
-            assert "FAIL writers: Secret shop/db" in upgrade("y", "admin")
+            assert "the store has a value of that size, which you may not read" in upgrade("z")
+            assert "FAIL writers: Secret shop/db" in upgrade("z", "admin")
             assert "ok writers: no controller" in upgrade("x", "admin")  # the store has this change
             of_namespace = doctor("-n", "shop")
 

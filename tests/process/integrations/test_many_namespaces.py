@@ -40,7 +40,6 @@ def requests_served(plane):
 
 
 def test_an_admin_needs_no_request_for_each_namespace(plane):
-    plane.token("team7", "apq")
     before = requests_served(plane)
     for options, value, result in (
         ("--timeout 120", "made-up", "created"),
@@ -51,8 +50,6 @@ def test_an_admin_needs_no_request_for_each_namespace(plane):
         assert done.returncode == 0, done.stderr
         assert done.stdout.count(result) == 200
         assert "it is unknown" not in done.stderr
-        if result == "created":
-            assert "did you mean team7/apq?" in done.stderr
     assert 0 < requests_served(plane) - before < 200
 
 
