@@ -43,6 +43,8 @@ _CIPHERTEXTS: Final = {
 """How a value starts, by the tool that has encrypted it."""
 _SOPS: Final = b"ENC[AES256_GCM,data:"
 """Starts each value that SOPS has encrypted, in all of its file formats."""
+_PLAIN_WORD: Final = re.compile(rb"[\w+/=-]{1,1024}\n?")
+"""Most passwords and keys. No mistake looks like that, so they are spared the search."""
 _BYTE_ORDER_MARKS: Final = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
 
 
@@ -68,9 +70,11 @@ def only_white_space(field: str) -> Mistake:
 
 
 def find_mistake(field: str, value: bytes) -> Mistake | None:
-    what = describe_field(field)
     if value.isspace():
         return only_white_space(field)
+    if _PLAIN_WORD.fullmatch(value):
+        return None
+    what = describe_field(field)
     if _is_unfilled(value):
         remedy = "run the step that fills it in, such as `envsubst` or `helm template`"
         return Mistake(f"{what} has a placeholder that was not filled in", remedy)

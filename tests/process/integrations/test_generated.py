@@ -9,6 +9,7 @@ import yaml
 from raftsafe.client.connection import Connection
 from raftsafe.control.controller.safesecrets.secrets import SecretReconciler
 from raftsafe.control.controller.store import Store as Nodes
+from raftsafe.install.installation import ADMIN_AUDIENCE
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import in_cluster
 from raftsafe.model import patterns
@@ -103,7 +104,8 @@ def test_a_safesecret_is_generated_once_and_its_rotation_waits_for_a_pod_that_ex
     (tmp_path / "ca.crt").write_bytes(plane.ca_file.read_bytes())
     environ = {"KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": plane.url.rpartition(":")[2]}
     with Store(plane) as store:
-        connection = Connection(store.servers(), store.folders.ca_file, store.folders.admin_token)
+        (tmp_path / "for-store").write_text(plane.token("raftsafe", "safe-control", ADMIN_AUDIENCE))
+        connection = Connection(store.servers(), store.folders.ca_file, tmp_path / "for-store")
         with Nodes(connection, store.servers()[0], 20.0) as nodes:
             controller, client = SecretReconciler(Api(in_cluster(tmp_path, environ)), nodes), store.client(20.0)
 

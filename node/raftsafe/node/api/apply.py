@@ -303,10 +303,10 @@ def _credited(change: commands.Part, secret: Declared) -> commands.Part:
 
 def _with_comebacks(api: AdminApi, secret: Declared, record: Record | None, origin: Origin) -> Declared:
     """Give returning generated fields their last values. Raises Rejected for a SafeSecret with a replaced value."""
-    if record is None:
+    is_safesecret = _is_by_safe_control(api, origin)
+    if record is None or not (is_safesecret or secret.generate):
         return secret
     decrypt = functools.partial(fields_to_compare, api, secret.name)
-    is_safesecret = _is_by_safe_control(api, origin)
     if is_safesecret:
         comebacks.refuse_replaced(record, _supplied_values(secret), decrypt)
     # Whoever deletes a secret and applies a file again asks for new values, unlike a tool that recreates a SafeSecret.

@@ -33,6 +33,7 @@ from raftsafe.model.api.answers_consumers import HIDDEN_NOT_REPLACED, Consumer
 from raftsafe.model.kube.workload import JOB_KINDS, RESTARTABLE_KINDS
 from raftsafe.node.api import auth, canary_views, context, views
 from raftsafe.node.api.interfaces import Services
+from raftsafe.node.store import verdict_lookup
 from raftsafe.node.store.records import Record
 
 MAX_REVIEWED_NAMESPACES: Final = 32
@@ -132,6 +133,8 @@ class PodFilter:
         if (rotation := views.rotation(record, wall_ms)) is not None and rotation.waiting:
             waiting = (replace(holdup, pod=self._pod_name(record.name, holdup.pod)) for holdup in rotation.waiting)
             rotation = replace(rotation, waiting=tuple(waiting))
+        if verdict_lookup.has_no_trace(record):
+            return views.secret(record, None, rotation, wall_ms)
         secret = views.secret(record, self.canary(record), rotation, wall_ms)
         verdict = canary_views.latest_verdict(record)
         gaps = canary_views.gaps(record)
@@ -221,6 +224,8 @@ def _other_namespaces(records: Iterable[Record], of_pods: set[str], own_namespac
     named = set(of_pods)
     granted: set[str] = set()
     for record in records:
+        if record.rotation is None and not (named - excluded) and verdict_lookup.has_no_trace(record):
+            continue
         if (canary := canary_views.canary(record)) is not None:
             named.add(canary.behind.partition("/")[0])
             named.update(first.namespace for first in canary.first_pods)

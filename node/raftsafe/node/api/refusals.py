@@ -60,6 +60,9 @@ def _may_be_unusable(field: str, value: bytes) -> bool:
 
 async def check(name: str, request: Request, fields: Fields, stored: Stored, times: comparison.Times) -> None:
     """Raise Rejected unless the secret may get these `fields`, which include those that a patch keeps."""
+    # The common write has only ordinary values, and replaces no certificate.
+    if not may_refuse(request) and not any(map(pem.may_have_blocks, (*stored.settled.values(), *fields.values()))):
+        return
     changed = {
         field: value
         for field, value in sorted(fields.items())

@@ -352,4 +352,5 @@ class Store:
         Only full names (namespace/name) that start with `prefix`, and that are in `namespace` if it is given, are
         returned.
         """
-        return [self._as_presumed(record) for record in self._state.page(namespace, prefix, after, limit)]
+        page = self._state.page(namespace, prefix, after, limit)
+        return page if self._is_presumed_verified is None else [self._as_presumed(record) for record in page]

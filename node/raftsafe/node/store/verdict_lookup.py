@@ -24,6 +24,11 @@ def of_version(record: Record, version: Version) -> Verdict | None:
     return Passed(proofs, interim.gaps_in(skipped)) if proofs else None
 
 
+def has_no_trace(record: Record) -> bool:
+    """Return whether the record shows no canary, running or ended. It spares a list of secrets the other functions."""
+    return record.verdict is None and not (record.mark or record.skipped) and record.last_canary is None
+
+
 def latest(record: Record) -> tuple[int, Verdict] | None:
     """Return the number and the verdict of the current version, or of the undone one that it replaces."""
     canary = record.last_canary
