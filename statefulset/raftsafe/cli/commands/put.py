@@ -232,9 +232,9 @@ def patch(
     """Change or remove single fields of a secret without sending the others, or change its validity window.
 
     \b
-      safe patch payments/db --field password --generate
-      safe patch payments/db --field user < user.txt
-      safe patch payments/db --remove old-password --expires never
+      safe patch orders/db --field password --generate
+      safe patch orders/db --field user < user.txt
+      safe patch orders/db --remove old-password --expires never
 
     Values come from the same sources as for `safe put`. Concurrent changes by others are not lost. Changing only the
     validity window creates no new version. With --rotate-every or --overlap, a field of --generate keeps the value

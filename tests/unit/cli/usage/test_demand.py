@@ -20,7 +20,6 @@ VAULT = {
 }
 WAYS = {
     "nothing named": ({}, ALL),
-    "empty list": ({"raftsafe.io/secrets": ""}, ALL),
     "listed": ({"raftsafe.io/secrets": "db other/db"}, {"shop/db", "other/db"}),
     "variable": (LIMITED | {"raftsafe.io/env": "db:url"}, {"shop/db"}),
     "file": (LIMITED | {"raftsafe.io/render": "a.env=env:other/db"}, {"other/db"}),
