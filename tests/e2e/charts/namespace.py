@@ -61,7 +61,8 @@ class Namespace:
         for name, fields in values.items():
             encoded = manifests.secret(name, fields)["data"]
             declared[f"{self.name}/{name}"] = {"fields": {key: {"base64": encoded[key]} for key in fields}} | settings
-        self.safe("apply", "-f", "-", stdin=json.dumps({"secrets": declared}))
+        # The values are odd on purpose, and a Kubernetes Secret holds them all.
+        self.safe("apply", "-f", "-", "--allow-suspicious", stdin=json.dumps({"secrets": declared}))
 
     def change_grant(self, command: str, secret: str) -> None:
         """Run `safe grant` or `safe revoke`."""
