@@ -22,6 +22,8 @@ def lacks_canary(record: Record | None, body: Write, wall_ms: int) -> bool:
     """Return whether a new version needs a canary that its request has not asked for. A first one needs none."""
     if record is None or body.canary or _skips_canary(body):
         return False
+    if not (record.verified or record.attributes.always_canary or body.always_canary):  # the common case
+        return False
     # The request has plaintext, which the store's modules never get.
     return record.requires_canary(wall_ms, replace(KEPT, always_canary=body.always_canary))
 
@@ -77,12 +79,12 @@ def part_with_reasons[Part: commands.Part](part: Part, record: Record | None, bo
         return part
     stored = None if record is None else record.attributes.always_canary
     setting = stored if body.always_canary is UNSET else body.always_canary
-    return replace(
-        part,
-        no_canary=_skips_canary(body) and not part.canary,
-        is_implied=added and part.canary and not setting,
-        clears_always_canary=body.always_canary is None and stored is not None,
-    )
+    no_canary = _skips_canary(body) and not part.canary
+    is_implied = added and part.canary and not setting
+    clears = body.always_canary is None and stored is not None
+    if (no_canary, is_implied, clears) == (part.no_canary, part.is_implied, part.clears_always_canary):
+        return part  # a copy would be validated again
+    return replace(part, no_canary=no_canary, is_implied=is_implied, clears_always_canary=clears)
 
 
 def with_warning[Answer: (Written, AppliedSecret)](answer: Answer) -> Answer:

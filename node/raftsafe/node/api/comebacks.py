@@ -97,10 +97,13 @@ def _find_replaced(
     record: Record, values: Mapping[str, bytes | None], decrypt: Decrypt, outranks: Callable[[str], bool]
 ) -> _Replaced | None:
     """Return the first of these values that was replaced by an author who `outranks` their declaration."""
+    versions = _with_true_authors([*record.history, record.content()])
+    # The oldest version has replaced no other.
+    if not any(outranks(version.author) for version in versions[1:]):
+        return None
     changed = _differing(record, values, decrypt)
     if not changed:
         return None
-    versions = _with_true_authors([*record.history, record.content()])
     holders: dict[str, set[int]] = {field: set() for field in changed}
     for version in versions:
         stored = decrypt(version) or {}
@@ -120,7 +123,7 @@ def _with_true_authors(versions: Sequence[Version]) -> list[Version]:
     for version in versions:
         author = inherited.get(version.version, version.author)
         inherited[version.continued_in] = author
-        credited.append(replace(version, author=author))
+        credited.append(version if author == version.author else replace(version, author=author))
     return credited
 
 

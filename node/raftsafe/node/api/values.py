@@ -283,8 +283,9 @@ async def check_write(
         stored = refusals.Stored(settled_fields, newest_fields, may_compare)
         not_before_ms = change.over(settled.attributes).start_ms
     if not request.allow_suspicious:
-        # A put and an apply clear the rotation settings that their `change` omits.
-        applier_settings.check(name, record, change.over(WINDOW_KEPT))
+        if change.applier or (record is not None and record.attributes.applier):
+            # A put and an apply clear the rotation settings that their `change` omits.
+            applier_settings.check(name, record, change.over(WINDOW_KEPT))
         recovery_key.check_write(name, fields)
         side_effects.check_expiry_is_ahead(record, change, now_ms)
         if isinstance(request, Put | Patch):  # an apply keeps the values of generated fields
