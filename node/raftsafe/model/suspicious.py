@@ -28,8 +28,8 @@ _PLACEHOLDER: Final = b"|".join(
         rb"<no value>",  # what a Go template prints for a missing key
     )
 )
-_UNFILLED: Final = rb"""["']?(?:%b)["']?|[\w+:.-]+://[^\s:@/]*+:(?:%b)@\S++""" % (_PLACEHOLDER, _PLACEHOLDER)
-"""A whole value, or the password in a URL."""
+_UNFILLED: Final = re.compile(rb"""["']?(?:%b)["']?""" % _PLACEHOLDER)
+_URL_WITH_UNFILLED: Final = re.compile(rb"[\w+:.-]+://[^\s:@/]*+:(?:%b)@\S++" % _PLACEHOLDER)
 _VAULT_PLUGIN: Final = rb"<path:[^\s<>#]{1,512}+#[^<>\n]{1,512}+>"
 """Argo CD's Vault plugin fills this in anywhere, and no application does."""
 _MAX_LINE_BYTES: Final = 1024
@@ -41,10 +41,9 @@ _CIPHERTEXTS: Final = {
     "eyaml": rb"\s*+ENC\[PKCS7,",
 }
 """How a value starts, by the tool that has encrypted it."""
+_CIPHERTEXT: Final = re.compile(b"|".join(b"(%b)" % start for start in _CIPHERTEXTS.values()))
 _SOPS: Final = b"ENC[AES256_GCM,data:"
 """Starts each value that SOPS has encrypted, in all of its file formats."""
-_PLAIN_WORD: Final = re.compile(rb"[\w+/=-]{1,1024}\n?")
-"""Most passwords and keys. No mistake looks like that, so they are spared the search."""
 _BYTE_ORDER_MARKS: Final = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
 
 
@@ -72,8 +71,6 @@ def only_white_space(field: str) -> Mistake:
 def find_mistake(field: str, value: bytes) -> Mistake | None:
     if value.isspace():
         return only_white_space(field)
-    if _PLAIN_WORD.fullmatch(value):
-        return None
     what = describe_field(field)
     if _is_unfilled(value):
         remedy = "run the step that fills it in, such as `envsubst` or `helm template`"
@@ -89,7 +86,8 @@ def find_mistake(field: str, value: bytes) -> Mistake | None:
 
 
 def _is_unfilled(value: bytes) -> bool:
-    if len(value) <= _MAX_LINE_BYTES and re.fullmatch(_UNFILLED, value.strip()):
+    line = value.strip() if len(value) <= _MAX_LINE_BYTES else b""
+    if _UNFILLED.fullmatch(line) or (b"://" in line and _URL_WITH_UNFILLED.fullmatch(line)):
         return True
     return b"<path:" in value and re.search(_VAULT_PLUGIN, value) is not None
 
@@ -97,7 +95,8 @@ def _is_unfilled(value: bytes) -> bool:
 def _encrypted_by(value: bytes) -> str:
     if _SOPS in value:
         return "SOPS"
-    return next((tool for tool, start in _CIPHERTEXTS.items() if re.match(start, value)), "")
+    found = _CIPHERTEXT.match(value)
+    return list(_CIPHERTEXTS)[found.lastindex - 1] if found and found.lastindex else ""
 
 
 def _is_marked_word(value: bytes) -> bool:

@@ -8,6 +8,7 @@ too, except for an empty value, which is usual for an optional setting.
 """
 
 import hmac
+import itertools
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
@@ -48,11 +49,12 @@ class Stored(NamedTuple):
 
 def may_refuse(request: Request) -> bool:
     """Return whether a value is worth comparing with the current version, and not only with the local copy."""
-    values = ((field, value) for field, value in request.fields.items() if value is not None)
-    return bool(request.blank_fields) or any(_may_be_unusable(field, value) for field, value in values)
+    return bool(request.blank_fields) or any(itertools.starmap(_may_be_unusable, request.fields.items()))
 
 
-def _may_be_unusable(field: str, value: bytes) -> bool:
+def _may_be_unusable(field: str, value: bytes | None) -> bool:
+    if value is None:  # a patch removes the field
+        return False
     if not value or pem.may_have_blocks(value) or comparison.is_broken_json(value):
         return True
     return suspicious.find_mistake(field, value) is not None

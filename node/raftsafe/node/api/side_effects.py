@@ -9,7 +9,7 @@ from typing import Final
 
 from raftsafe.model import shell, suspicious
 from raftsafe.model.api import routes
-from raftsafe.model.attributes import Attributes
+from raftsafe.model.attributes import NONE, Attributes
 from raftsafe.model.errors import Rejected
 from raftsafe.node.store import commands
 from raftsafe.node.store.records import Record
@@ -31,6 +31,9 @@ def _writes_in(command: commands.Command) -> list[_Write]:
 
 
 def _is_at_risk(record: Record | None, write: _Write) -> bool:
+    is_plain = record is None or (record.attributes is NONE and not (record.deleted or record.differs_by_pod))
+    if is_plain and write.attributes is NONE:
+        return False
     if write.attributes.starts_after(write.t):
         return True
     return record is not None and not (record.is_valid(write.t) and record.settled().is_valid(write.t))

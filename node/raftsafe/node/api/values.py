@@ -288,7 +288,8 @@ async def check_write(
             applier_settings.check(name, record, change.over(WINDOW_KEPT))
         recovery_key.check_write(name, fields)
         side_effects.check_expiry_is_ahead(record, change, now_ms)
-        if isinstance(request, Put | Patch):  # an apply keeps the values of generated fields
+        # An apply keeps the values of generated fields.
+        if record is not None and record.attributes.overlap and isinstance(request, Put | Patch):
             side_effects.check_overlap_holds(record, change, _replaced_fields(request, fields, stored))
     await refusals.check(name, request, fields, stored, comparison.Times(now_ms, max(now_ms, not_before_ms or 0)))
 
