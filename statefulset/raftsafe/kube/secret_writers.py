@@ -8,13 +8,14 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from raftsafe.kube import ownership
+from raftsafe.kube import ownership, pod_status
 
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,252}")
 _MANAGED_BY: Final = "app.kubernetes.io/managed-by"
+CERT_MANAGER: Final = "cert-manager"
 _CONTROLLER_MARKS: Final = {
-    "cert-manager.io/certificate-name": "cert-manager",
-    "controller.cert-manager.io/fao": "cert-manager",
+    "cert-manager.io/certificate-name": CERT_MANAGER,
+    "controller.cert-manager.io/fao": CERT_MANAGER,
     "reconcile.external-secrets.io/data-hash": "External Secrets",
     "reconcile.external-secrets.io/created-by": "External Secrets",
     "reconcile.external-secrets.io/managed": "External Secrets",
@@ -72,6 +73,12 @@ def writer_of(metadata: Mapping[str, Any]) -> Writer | None:
     if manager := _name(marks.get(_MANAGED_BY)):
         return Writer(manager, is_controller=manager.endswith(_CONTROLLER_SUFFIXES))
     return None
+
+
+def written_ms(metadata: Mapping[str, Any]) -> int:
+    """Return when a client that has set values last wrote a Secret that the API server has returned, or 0."""
+    entries = (each for each in metadata.get("managedFields") or () if "f:data" in (each.get("fieldsV1") or ()))
+    return max((pod_status.ms(each.get("time")) for each in entries), default=0)
 
 
 def is_deployed_from_git(marks: Mapping[str, Any]) -> bool:

@@ -4,6 +4,7 @@ import base64
 import itertools
 import json
 import re
+import time
 
 import pytest
 import yaml
@@ -262,8 +263,7 @@ def test_manifests_that_another_tool_has_applied_get_the_same_file(plane, tmp_pa
     assert release.annotations()["raftsafe.io/replace-secrets"] == "db"
 
 
-@pytest.mark.nightly
-def test_an_editor_who_may_not_reveal_moves_a_release_but_not_back(plane, tmp_path):
+def release_of_an_editor(plane, tmp_path):
     release = Release(plane, tmp_path)
     subject = f"--serviceaccount {release.namespace}:team"
     release.run(f"""
@@ -272,6 +272,22 @@ def test_an_editor_who_may_not_reveal_moves_a_release_but_not_back(plane, tmp_pa
         kubectl create rolebinding editor --clusterrole raftsafe-editor {subject}
         kubectl -n raftsafe create rolebinding {release.namespace} --clusterrole raftsafe-connect {subject}""")
     release.log_in(release.namespace, "team")
+    return release
+
+
+@pytest.mark.nightly
+def test_an_editor_cannot_move_to_a_copy_that_is_older_than_the_secret(plane, tmp_path):
+    release = release_of_an_editor(plane, tmp_path)
+    release.move()
+    time.sleep(1)  # Kubernetes records whole seconds
+    password = base64.b64decode(release.run("kubectl get secret db -o jsonpath={.data.password}"))
+    release.run(f"kubectl patch secret db -p '{json.dumps({'stringData': {'password': 'x' * len(password)}})}'")
+    assert "not known to be the same" in release.changes_nothing(code=1)
+
+
+@pytest.mark.nightly
+def test_an_editor_who_may_not_reveal_moves_a_release_but_not_back(plane, tmp_path):
+    release = release_of_an_editor(plane, tmp_path)
     release.move()
     assert "only its sizes were compared" in release.changes_nothing()
     release.deploy()

@@ -20,7 +20,7 @@ from raftsafe.client.tunnel import as_client_errors
 from raftsafe.install.installation import APPLIED
 from raftsafe.kube import ownership
 from raftsafe.kube.errors import ForbiddenError
-from raftsafe.kube.secret_writers import Writer, is_deployed_from_git, writer_of
+from raftsafe.kube.secret_writers import Writer, is_deployed_from_git, writer_of, written_ms
 from raftsafe.model.api import requests, routes
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.api.answers_changes import AppliedSecret
@@ -136,7 +136,8 @@ class Copies:
             return
         if predictions and _only_ends_undo(predictions[0]):
             return
-        if result == "unknown" and stored.version == 1:  # as after an earlier run
+        is_as_imported = stored.version == 1 and written_ms(self.live["metadata"]) <= stored.created_ms
+        if result == "unknown" and is_as_imported:  # as after an earlier run
             output.note(f"warning: you may not read {self.name} in the store, so only its sizes were compared")
             return
         hint = f"make them equal, as in {DOCS}/moving.md#if-a-release-cannot-move"

@@ -15,7 +15,7 @@ from raftsafe.cli.doctor.moves.references import Reference
 from raftsafe.cli.doctor.moves.scene import LiveSecret, Scene
 from raftsafe.control.injector.annotations import INJECT
 from raftsafe.kube import ownership, pod_status
-from raftsafe.kube.secret_writers import Writer, writer_of
+from raftsafe.kube.secret_writers import CERT_MANAGER, Writer, writer_of
 from raftsafe.model import grants
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.kube.workload import workload_of
@@ -229,14 +229,15 @@ def writers(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
         live = scene.live_secrets.get(name)
         source = declared.get(name)
         writer = live.writer if live else None
+        is_new = name not in moved
         if source and source.kind != "Secret":
-            yield _controller_finding(name, source.at())
+            yield _controller_finding(name, source.at(), is_certificate=source.kind == "Certificate", is_new=is_new)
         elif writer and writer.is_controller:
-            yield _controller_finding(name, writer.name)
-        elif live and _is_newer(live, scene.secret(name)) and (name not in moved or not (writer or source)):
+            yield _controller_finding(name, writer.name, is_certificate=writer.name == CERT_MANAGER, is_new=is_new)
+        elif live and _is_newer(live, scene.secret(name)) and (is_new or not (writer or source)):
             what = f"{name}: the Kubernetes Secret was written after its copy in the store, so their values may differ"
             yield Finding("writers", "warn", what, "import it again if its values are the right ones")
-        elif writer and name not in moved and not source and writer not in own_releases:
+        elif writer and is_new and not source and writer not in own_releases:
             what = (
                 f"{name}: {writer.name} may still write this replaced Secret, and its changes would not reach the pods"
             )
@@ -267,6 +268,8 @@ def _is_newer(original: LiveSecret, copy: object) -> bool:
     return isinstance(copy, Secret) and original.written_ms > copy.updated_ms
 
 
-def _controller_finding(name: str, controller: str) -> Finding:
+def _controller_finding(name: str, controller: str, *, is_certificate: bool, is_new: bool) -> Finding:
+    """A certificate would expire in the pods. Other controllers only warn, because a team removes them after the move."""
+    level: Level = "FAIL" if is_certificate and is_new else "warn"
     what = f"{name}: {controller} keeps writing this replaced Secret, and its changes do not reach the pods"
-    return Finding("writers", "warn", what, f"remove it from {REPLACE}, or renew it in the store instead")
+    return Finding("writers", level, what, f"remove it from {REPLACE}, or renew it in the store instead")

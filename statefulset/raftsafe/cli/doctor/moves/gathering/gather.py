@@ -29,10 +29,9 @@ from raftsafe.install.installation import (
     delivery_address,
     is_release_sidecar,
 )
-from raftsafe.kube import pod_status
 from raftsafe.kube.budget import Budget, why_left_out
 from raftsafe.kube.errors import CredentialsError, ForbiddenError, UnavailableError
-from raftsafe.kube.secret_writers import writer_of
+from raftsafe.kube.secret_writers import writer_of, written_ms
 from raftsafe.model.api import queries
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.kube import kube_paths
@@ -178,15 +177,9 @@ class _Cluster:
                 selector = kube_paths.by_name(row["Name"])
                 found = api.items(path, NAMES_ONLY, fieldSelector=selector) if name in replaced else ()
                 metadata: Mapping[str, Any] = next((each["metadata"] for each in found), {})
-                yield name, LiveSecret(row["Data"], writer_of(metadata), _written_ms(metadata))
+                yield name, LiveSecret(row["Data"], writer_of(metadata), written_ms(metadata))
 
         return dict(self._read("Secret", namespace, request))
-
-
-def _written_ms(metadata: Mapping[str, Any]) -> int:
-    """Return when a client that has set values last wrote the Secret, or 0."""
-    entries = (each for each in metadata.get("managedFields") or () if "f:data" in (each.get("fieldsV1") or ()))
-    return max((pod_status.ms(each.get("time")) for each in entries), default=0)
 
 
 def _matters(source: Object) -> bool:
