@@ -269,7 +269,7 @@ def _is_newer(original: LiveSecret, copy: object) -> bool:
 
 
 def _controller_finding(name: str, controller: str, *, is_certificate: bool, is_new: bool) -> Finding:
-    """A certificate would expire in the pods. Other controllers only warn, because a team removes them after the move."""
+    """A certificate would expire in the pods. Other controllers only warn, because teams remove them afterwards."""
     level: Level = "FAIL" if is_certificate and is_new else "warn"
     what = f"{name}: {controller} keeps writing this replaced Secret, and its changes do not reach the pods"
     return Finding("writers", level, what, f"remove it from {REPLACE}, or renew it in the store instead")
