@@ -204,19 +204,19 @@ class AdminApi:
         """Prepare to read the local copy with the consistency that the query requests. Raises Retry."""
         if query.consistency == "local":
             self.report_staleness()
-        else:
+            return
+        try:
             await self.wait_until_current()
+        except Retry as error:
+            if error.code == "no_quorum":
+                error.hint = f"add {LOCAL_READ} to read this node's own copy, which may be stale"
+            raise
 
     async def wait_until_current(self) -> None:
         """Wait until the local copy has every write that was acknowledged before this request. Raises Retry."""
         raft = self.services.raft
         ctx = context.current()
-        try:
-            index = await raft.read_barrier(ctx.remaining_seconds())
-        except Retry as error:
-            if error.code == "no_quorum":
-                error.hint = f"add {LOCAL_READ} to read this node's own copy, which may be stale"
-            raise
+        index = await raft.read_barrier(ctx.remaining_seconds())
         if not await raft.wait_applied(index, ctx.remaining_seconds()):
             raise Retry("this node has not caught up yet", hint="try again, or use another node", after=1.0)
 

@@ -30,7 +30,6 @@ from raftsafe.node.api import (
     auth,
     context,
     recovery_key,
-    refusals,
     repeats,
     rollbacks,
     secret_reads,
@@ -52,9 +51,7 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
     store = api.services.store
     origin = api.origin(call)
     await _require_update_unless_new(api, call.name, call.body.if_version, origin["rid"])
-    # A plain put does not wait for the local copy. If that has missed the need for a canary, the store refuses the put.
-    if _depends_on_stored(store.get(call.name), call.body):
-        await api.wait_until_current()
+    await api.wait_until_current()  # a copy that is behind may lack a setting that this put must keep
     record = store.get(call.name)
     call.body = always_canary.with_setting(record, call.body, store.level)
     adds_canary = always_canary.lacks_canary(record, call.body, commands.time_ms(origin))
@@ -70,12 +67,6 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
     if adds_canary and answer.version > 1:  # the retry of a put that created the secret finds a record too
         return always_canary.with_warning(answer)
     return answer
-
-
-def _depends_on_stored(record: Record | None, body: requests.Put) -> bool:
-    if body.keep_fields or isinstance(body.always_canary, bool):
-        return True
-    return record is not None and (record.attributes is not NONE or record.verified or record.differs_by_pod)
 
 
 def _with_kept_settings(record: Record, body: requests.Put, now_ms: int) -> requests.Put:
@@ -104,13 +95,11 @@ async def _put(
         context.current().grants[name] = {"set": body.grants}
     await values.require_right_for_applier(api, name, body)
     _reject_if_expired(api, body, origin)
-    if body.canary or refusals.may_refuse(body):  # both compare the value with the stored one
-        await api.wait_until_current()
     attributes = _attributes_to_write(body)
     if api.services.store.answered(origin["rid"]) is None:  # a retry gets its first result
         await values.check_write(api, name, body, body.fields, attributes, commands.time_ms(origin))
     warnings = values.check_passwords(api, name, body.fields)
-    if (body.overlap and body.applier) or ((body.overlap or body.canary) and await _has_applier(api, name)):
+    if (body.overlap and body.applier) or ((body.overlap or body.canary) and _has_applier(record)):
         answer = await _put_with_overlap(api, call, adds_canary=adds_canary)
         return values.with_warnings(answer, warnings)
     command = api.sealed_put(
@@ -177,9 +166,7 @@ def _attributes_to_write(body: requests.Put) -> Attributes:
     return body.over(ONLY_APPLIER_KEPT) if body.given() else NONE
 
 
-async def _has_applier(api: AdminApi, name: str) -> bool:
-    await api.wait_until_current()
-    record = api.services.store.get(name)
+def _has_applier(record: Record | None) -> bool:
     return record is not None and bool(record.attributes.applier)
 
 
@@ -413,7 +400,7 @@ async def undo(api: AdminApi, call: Call[requests.Undo, Nothing]) -> Written:
     origin = api.origin(call)
     why = call.body.why or f"{UNDONE_BY}{origin['actor']}"
     name = call.name
-    has_applier = await _has_applier(api, call.name)
+    await api.wait_until_current()
     before = api.services.store.get(name)
     if_version = call.body.if_version
 
@@ -421,7 +408,7 @@ async def undo(api: AdminApi, call: Call[requests.Undo, Nothing]) -> Written:
         command = api.editor(attempt, name).undo(api.get_record(name), why)
         return replace(command, if_version=if_version or command.if_version)
 
-    if has_applier:
+    if _has_applier(before):
         answer = await api.edit(call, build_undo, if_version)
     else:
         answer = await api.commit(commands.Undo(**origin, name=name, why=why, if_version=if_version))

@@ -150,6 +150,7 @@ async def test_many_identities_of_one_team_leave_room_for_another(api, crowd, mo
         asyncio.create_task(api.call("GET", "/v1/secrets?namespace=lab", token=caller.format(n))) for n in range(7)
     ]
     assert [each.status for each in await first(3, asked)] == [429] * 3
+    monkeypatch.setattr(api.node.raft, "read_barrier", barrier)  # only the requests above stay in progress
     assert (await api.call("PUT", "/v1/secrets/shop/db", {"fields": {"value": "eA=="}}, "alice")).status == 200
     answer.set()
     assert sum(each.status == 200 for each in await asyncio.gather(*asked)) == 4

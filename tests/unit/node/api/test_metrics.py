@@ -19,7 +19,7 @@ def parsed(text: str) -> dict[tuple[str, ...], float]:
 
 
 async def test_metrics_report_the_node_state(api) -> None:
-    api.node.raft.index = 41
+    api.node.raft.index = api.node.store._state.index = 41
     await api.put("a/b")
     await api.call("GET", "/v1/status", token="expired-token")
     answer = await api.call("GET", "/metrics")

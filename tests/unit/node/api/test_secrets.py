@@ -92,6 +92,7 @@ async def test_put_keeps_grants_if_omitted(api):
 async def test_get_is_metadata_only(api):
     value = os.urandom(12)
     await api.put("a/b", value, grants=["*/x"], not_before_ms=5, expires_ms=LATER)
+    api.node.raft.barriers = 0
     answer = await api.call("GET", "/v1/secrets/a/b")
     record = api.node.store.get("a/b")
     assert answer.json == {
@@ -144,6 +145,8 @@ async def test_only_local_reads_work_without_a_quorum(api):
     ):
         assert (answer.status, answer.code) == (503, "no_quorum")
         assert int(answer.headers["Retry-After"]) >= 1
+    for write in (await api.put("a/b"), await api.call("PATCH", "/v1/secrets/a/b", {"expires_ms": LATER})):
+        assert "consistency=local" not in write.json["hint"]
     assert "consistency=local" in (await api.call("GET", "/v1/secrets/a/b")).json["hint"]
     for path in ("/v1/secrets/a/b", "/v1/secrets"):
         answer = await api.call("GET", f"{path}?consistency=local")
@@ -153,6 +156,7 @@ async def test_only_local_reads_work_without_a_quorum(api):
 
 async def test_local_with_a_quorum_is_not_stale(api):
     await api.put("a/b")
+    api.node.raft.barriers = 0
     answer = await api.call("GET", "/v1/secrets/a/b?consistency=local")
     assert answer.headers["Raftsafe-Stale"] == "false" and api.node.raft.barriers == 0
 
@@ -161,6 +165,32 @@ async def test_lagging_node_does_not_serve_its_old_copy(api):
     await api.put("a/b")
     api.node.raft.index += 1
     assert (await api.call("GET", "/v1/secrets/a/b")).code == "unavailable"
+
+
+async def test_put_at_a_lagging_node_keeps_a_setting_that_was_just_made(api, monkeypatch):
+    await api.put("a/b", b"old")
+    raft = api.node.raft
+    acknowledged = msgpack.packb({"ok": True, "name": "a/b", "version": 1, "index": raft.index + 1})
+    with monkeypatch.context() as lagging:
+        lagging.setattr(raft.store, "apply", lambda index, command: acknowledged)
+        assert (await api.call("PATCH", "/v1/secrets/a/b", {"expires_ms": LATER})).status == 200
+    missed = [(raft.index, raft.proposed[-1])]
+    assert api.node.store.get("a/b").attributes.expires_ms is None
+
+    async def catch_up(timeout):
+        while missed:
+            raft.store.apply(*missed.pop())
+        return raft.index
+
+    async def propose_in_order(command, timeout, propose=raft.propose):
+        await catch_up(timeout)
+        return await propose(command, timeout)
+
+    monkeypatch.setattr(raft, "read_barrier", catch_up)
+    monkeypatch.setattr(raft, "propose", propose_in_order)
+    assert (await api.put("a/b", b"new")).status == 200
+    assert api.node.value("a/b") == {"value": b"new"}
+    assert api.node.store.get("a/b").attributes.expires_ms == LATER
 
 
 async def test_deleted_secret_can_be_undeleted(api):
