@@ -95,7 +95,8 @@ def way_out(store):
     client = store.client(60.0)
 
     def refused(name, size=MIB // 2):
-        body = {"fields": {"value": base64.b64encode(os.urandom(size)).decode()}, "grants": ["demo/web"]}
+        value = os.urandom(size).hex()[:size].encode()  # one random byte can be white space, which is refused
+        body = {"fields": {"value": base64.b64encode(value).decode()}, "grants": ["demo/web"]}
         try:
             client.change("PUT", f"/v1/secrets/demo/{name}", body=body)
         except ClientError as error:
