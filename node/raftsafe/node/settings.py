@@ -75,6 +75,7 @@ class Settings:
     namespace: str = ""
     """The namespace of the identity Secret. Empty if the node does not maintain one."""
     kms_socket: Path | None = None
+    """The socket of the KMS plugin. It requires `namespace`."""
     peer_listen: Address = Address("", 8300)
     delivery_listen: Address = Address("", 8400)
     admin_listen: Address = Address("", 8500)
@@ -95,12 +96,14 @@ class Settings:
     audit_file: Path | None = None
     zone_report_file: Path | None = None
     heartbeat: float = 0.05
+    """The interval between the heartbeats that the Raft leader sends."""
     election_min: float = 0.25
     """A CPU limit throttles in periods of 0.1 s, and a timeout below two of them would replace healthy leaders."""
     election_max: float = 0.5
     disk_stall: float = 1.0
     """How long the disk can stall before the node gives up leadership and readiness."""
     snapshot_bytes: int = 64 << 20
+    """The size of the Raft log at which the node writes a snapshot."""
     level_after: float = 6 * 3600.0
     """The wait before a new storage level is used."""
     retire_after: float = 3600.0

@@ -1,4 +1,10 @@
-"""docs/internals/auditing.md names every module that holds a value or the root key. Real processes are traced."""
+"""docs/internals/auditing.md names every module that holds a value or the root key. Real processes are traced.
+
+Values are traced through a put, a patch, an apply, a generation, a read, a delivery, a backup and a restore, and the
+root key through the init container. Libraries, the launcher, `safe doctor`, sealed values, canaries, key rotation and
+the KMS (node/keys/) are not traced. `safe doctor -f` holds the values of Secrets too, but only the names of the keys
+that differ leave its gathering/renderings.py.
+"""
 
 import base64
 import json

@@ -1,7 +1,8 @@
 """Decides what becomes of a canary, from its stored plan and one look at the cluster. Pure.
 
 1. Each workload that gets what the version changes has one first pod (follow.py). They go in turns, so that a wrong
-   value fails where it costs least. A turn begins once the pods of the earlier ones are healthy.
+   value fails where it costs least. Workloads that hold go first, then others with `verify`, and then the rest. A turn
+   begins once the pods of the earlier ones are healthy.
 2. When each first pod has been watched, the version is released to all pods (release.py). The watch is skipped if the
    version has cured a workload of the first turn, because the settled version then serves nobody.
 3. When the rollouts have ended, the version settles (conclude.py).

@@ -4,6 +4,10 @@ Each node sets it for the secrets that its own sidecars verify, and announces th
 nothing, because its pod or its node may be restarting. So the leader asks Kubernetes about the secrets that no node
 announces, and clears the fact once two answers in a row have no verifying workload.
 
+A node stores the fact before it welcomes the sidecar. If a write has met an outdated fact, and no pod can prove its
+version, the leader settles it as untried once the fact is cleared. A canary that a user has asked for keeps waiting. A
+SafeSecret's `canary: true` does not count as asking, because the store cannot recognize it.
+
 Until an upgraded store has a level that can hold the fact, each node presumes it from the announcements alone.
 """
 

@@ -14,4 +14,15 @@ members.py    exchanges announcements with the other nodes, for balance.py and o
 
 A SYNC ends a batch of frames, and makes the sidecar write its files. A full pass checks every secret. A kept secret is
 one whose file the pod still has from a store that was lost.
+
+Known limits:
+
+- A sidecar buffers at most 64 MiB, so a larger set is not delivered.
+- A revocation does not recall what is already queued for a slow client: at most 4 MiB, for 30 s. There is no global
+  queue limit, which would let a few stuck clients block all others.
+- A pod's volume has no space reserved for removals. It would cost every pod memory, and could be filled too.
+- Stalled handshakes block other connections from the same address, which sidecars behind one NAT share.
+- A change is recorded for all its streams in one loop iteration, and each name that a stream lists costs node memory.
+  Both matter from about 10,000 streams.
+- If one DNS name resolves to two stores, the sidecar alternates between them. It removes nothing, and logs each switch.
 """

@@ -3,6 +3,9 @@
 The pod waits without files, and so its application does not start, while the old pods keep serving. A pod of an old
 template replaces one that was serving, and starts at once with the settled version.
 
+A workload rolls twice if its new pods could not wait: during a pause, while the canary waits for a user, and if more
+pods of a StatefulSet or DaemonSet would be unavailable than its update allows.
+
 A pod's token has only its name, so its workload and its template are read from the API server.
 """
 

@@ -4,6 +4,9 @@ The node connects with its old member ID but acknowledges nothing, so it counts 
 has this member sends it heartbeats, and the node requests a read index from it. The leader answers only after a
 majority has confirmed its leadership, and a leader has every acknowledged write. This works with leaders of all
 releases.
+
+With that answer, the node renames its files to `*.damaged`. Without one in 10 s, it keeps all files and exits. A wrong
+root key or a newer format is not damage: the node then stops, and changes nothing.
 """
 
 import asyncio

@@ -5,6 +5,9 @@ has no content, and occupies that space so that nothing else on the volume can t
 files that were set aside count toward the reserve. When space runs out, the older snapshot is deleted first, then the
 reserve shrinks, and the files that were set aside go last.
 
+The reserve has room for the next snapshot and up to 16 MiB of log. A node that has used it up stops acknowledging and
+leading until there is space. Canary steps and undos, and adding or retiring keys, may use it as deletions do.
+
 The log's segment files end in ".seg", snapshots in ".rss", and files that are still being written in ".part".
 """
 

@@ -1,6 +1,8 @@
 """`verify: container NAME`: keeps the file `.trial`, which tells that init container to test the pod's values.
 
-The sidecar cannot see the container's result. It only reports for which versions it has written the file.
+The sidecar cannot see the container's result. It only reports for which versions it has written the file: in
+`held_for`, and never in `verified`. The leader reads the result from the pod's status, and takes a success for proof
+only in a pod that has reported `held_for`.
 """
 
 from collections.abc import Mapping

@@ -160,7 +160,9 @@ def purge(
 ) -> int:
     """Permanently remove secrets with all their versions and grants. To be able to undo it, use `safe delete`.
 
-    Pods lose the files as after `safe delete`. Earlier backups still have the values.
+    Pods lose the files as after `safe delete`. The store nodes have erased the values once their metric
+    raftsafe_erasing is 0. Earlier backups, old volumes and volume snapshots still have them, so delete those yourself.
+    Freed disk blocks are not overwritten. To make those unreadable, rotate and retire the root key afterwards.
     """
     query = _version_query(names, if_version)
     if not yes:

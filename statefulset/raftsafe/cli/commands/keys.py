@@ -134,6 +134,10 @@ def retire(kind: Any, timeout: float) -> None:
 
     Exit code 0 means that no file on any node has the key. Exit code 3 after --timeout names the nodes that may still
     have it; they erase it automatically, and running this again confirms it.
+
+    Old volumes, volume snapshots, backups and copies of the Secret raftsafe-identity can still have the key, so delete
+    those yourself. Freed disk blocks are not overwritten. To make those unreadable, rotate and retire the root key
+    afterwards.
     """
     with options.client(timeout) as client:
         store_keys = client.send(routes.CHANGE_KEY, body=requests.KeyChange(key=kind, action="retire"))

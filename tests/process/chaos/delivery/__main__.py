@@ -2,7 +2,7 @@
 
 Three nodes and 200 sidecars run as real processes, with TLS and files in memory. Writers rotate secrets continuously,
 and readers check every file every 20 ms. Exit code 1 if a file is missing, torn, mixed or older, if an acknowledged
-write does not arrive, if a stream reconnects later than docs/reference/promises.md allows, or if too little happened
+write does not arrive, if a stream reconnects later than docs/internals/guarantees.md allows, or if too little happened
 for a verdict. Exit code 3 without root, which it needs for its own network namespace and iptables.
 """
 

@@ -26,7 +26,7 @@ SILENT: Final = 3.0
 PARTED: Final = 4.0
 """3 s until a node's sidecars leave it for one that hears the majority, and 1 s to be connected again."""
 PLANNED: Final = 1.0
-"""Seconds, as docs/reference/promises.md has them."""
+"""Seconds, as docs/internals/guarantees.md has them."""
 FROZEN: Final = 10.0
 ATTACH: Final = 30.0
 """Seconds after which a sidecar that is not attached again counts as lost."""
