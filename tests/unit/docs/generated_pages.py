@@ -1,8 +1,7 @@
 """Writes the pages of the manual that are derived from the code: python -m tests.unit.docs.generated_pages"""
 
 import dataclasses
-import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -22,20 +21,16 @@ LABEL_VALUES = {"what": DELIVERY_GAUGES, "certificate": ("node", *AUTHORITIES)}
 ALL_METRICS = """\
 # All metrics
 
-<!-- Generated from node/raftsafe/node/api/metrics.py and the alert rules. Edit those, and run: {command} -->
+<!-- Generated from node/raftsafe/node/api/metrics.py. Edit that, and run: {command} -->
 
-Each store node serves these metrics. [Metrics](../reference/metrics.md) says which of them are worth a graph, and how
-to read those. If a description starts with "whether", the metric is 1 for yes and 0 for no. The `raftsafe_kms_` metrics
-exist only with a [KMS plugin](../kms.md). No label names a secret, a pod or a user.
+Each store node [serves these metrics](../reference/metrics.md). If a description starts with "whether", the metric is 1
+for yes and 0 for no. The `raftsafe_kms_` metrics exist only with a [KMS plugin](../kms.md). No label names a secret, a
+pod or a user.
 
-| Metric | Type | Labels | Meaning | Used by the [alerts](../reference/alerts.md) |
-|---|---|---|---|---|
+| Metric | Type | Labels | Meaning |
+|---|---|---|---|
 {rows}
 """
-
-
-def code(names: Iterable[str]) -> str:
-    return ", ".join(f"`{name}`" for name in names)
 
 
 def families() -> list[Metric]:
@@ -61,13 +56,11 @@ def exported_name(family: Metric) -> str:
 
 
 def all_metrics() -> str:
-    expressions = {rule["alert"]: rule["expr"] for rule in alert_rules()}
     rows = []
     for family in families():
         name = exported_name(family)
-        users = [alert for alert, text in expressions.items() if re.search(rf"\b{name}(_bucket)?\b", text)]
         meaning = family.documentation[0].upper() + family.documentation[1:]
-        rows.append(f"| `{name}` | {family.type} | {', '.join(described_labels(family))} | {meaning} | {code(users)} |")
+        rows.append(f"| `{name}` | {family.type} | {', '.join(described_labels(family))} | {meaning} |")
     return ALL_METRICS.format(command=COMMAND, rows="\n".join(sorted(rows)))
 
 
