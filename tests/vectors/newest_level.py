@@ -72,6 +72,7 @@ def command_stories() -> dict[str, CommandRecorder]:
         "edits": edit_story(),
         "canaries of the previous level": upgrade_story(),
         "verified secrets": verified_story(),
+        "preserved versions": preserved_story(),
         "every stored name": names_story(),
     }
 
@@ -172,6 +173,19 @@ def verified_story() -> CommandRecorder:
     log.apply(commands.Put, **put_fields("shared"))
     log.apply(commands.PatchMeta, name="demo/former", attributes=Attributes(always_canary=False))
     log.apply(commands.Put, **put_fields("former", clears_always_canary=True))
+    return log
+
+
+def preserved_story() -> CommandRecorder:
+    """A put, an undo and a rollback each leave the preserved versions in a full history."""
+    log = CommandRecorder()
+    for number in range(1, 16):
+        log.apply(commands.Put, **put_fields("db", preserves=number == 3))
+    log.apply(commands.Put, **put_fields("db", canary=True))
+    log.apply(commands.Undo, name="demo/db")
+    log.apply(commands.Rollback, name="demo/db", to=15)
+    log.apply(commands.Rollback, name="demo/db", to=1)  # rejected
+    log.apply(commands.Rollback, name="demo/db", to=2)
     return log
 
 

@@ -18,7 +18,7 @@ def test_generator_reproduces_the_committed_answers_and_store_format(tmp_path):
     generated = json.loads((tmp_path / expected).read_bytes())["stores"]
     for name, committed in vector(expected)["stores"].items():
         assert generated[name].keys() == committed.keys()
-        assert generated[name]["secrets"][0].keys() == committed["secrets"][0].keys()
+        assert generated[name]["secrets"][0].keys() >= committed["secrets"][0].keys()
 
 
 def test_generator_does_not_overwrite_vectors(tmp_path, capsys):

@@ -5,7 +5,7 @@ The *local copy* is this node's replica of the store. Values are encrypted befor
 
 import functools
 import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Container
 from typing import Any, Final
 
 import msgpack
@@ -270,7 +270,9 @@ class AdminApi:
         store = self.services.store
         await self.require_writable()
         data = encode(command, store.level)
-        await self.check_outcome(command)
+        declared = await self.check_outcome(command)
+        if (marked := declarations.with_preserved(self.services, command, declared)) is not command:
+            data = encode(marked, store.level)
         if (
             # Concurrent large changes count towards pacing, unless there is no other namespace to delay.
             len(data) >= SLOT_BYTES
@@ -287,8 +289,11 @@ class AdminApi:
         cleanups.mark(result, command, in_cleanup)
         return result
 
-    async def check_outcome(self, command: commands.Command) -> None:
-        """Raise Rejected if the command has a harmful side effect, or a SafeSecret would revert it. Raises Retry."""
+    async def check_outcome(self, command: commands.Command) -> Container[str]:
+        """Raise Rejected if the command has a harmful side effect, or a SafeSecret would revert it. Raises Retry.
+
+        Returns the secrets for which it has compared the command with a SafeSecret.
+        """
         action = context.current().action
         if side_effects.are_possible(self.services.store, action, command):
             await self.wait_until_current()
@@ -297,6 +302,7 @@ class AdminApi:
         if specs := await declarations.find_specs(self.services, action, command):
             await self.wait_until_current()
             declarations.refuse_reverted(self.services, command, specs)
+        return specs.keys()
 
     async def wait_until_applied(self, index: int) -> None:
         """Wait until the local copy has the change that this request committed at `index`. Raises Retry."""

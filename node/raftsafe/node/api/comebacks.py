@@ -2,7 +2,7 @@
 
 A generated value comes back with its field. A value that a user has replaced does not come back from a SafeSecret or
 with the import of a Kubernetes Secret, because it may have leaked. The history is the only memory of both, so they hold
-at every storage level that records authors, and for a SafeSecret that has been recreated.
+for a SafeSecret that has been recreated. `must_preserve` names the writes that it must not forget.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
@@ -13,11 +13,49 @@ from msgspec.structs import replace
 from raftsafe.model import shell, suspicious
 from raftsafe.model.errors import DOCS, Rejected
 from raftsafe.node.api.reverts import Fields, is_equal
-from raftsafe.node.store import authors
+from raftsafe.node.store import authors, commands, preserved
 from raftsafe.node.store.records import DELETED, SUPERSEDED, UNDONE, Record, Version
 
 type Decrypt = Callable[[Version], Fields | None]
 """Returns None for a damaged version."""
+
+
+def must_preserve(
+    record: Record, put: commands.Put, decrypt: Callable[[Version | commands.Put], Fields], *, has_safesecret: bool
+) -> bool:
+    """Return whether the history must keep the versions around this put beyond its limit (node/store/preserved.py)."""
+    is_by_safesecret = put.author == authors.SAFESECRET
+    if put.restore:
+        return False
+    if (is_by_safesecret or record.preserved) and _removes_generated_field(record, put):
+        return True
+    if is_by_safesecret:
+        return False
+    if has_safesecret:  # only an emergency can replace its values
+        return put.no_canary
+    return _replaces_declared_value(record, put, decrypt)
+
+
+def _removes_generated_field(record: Record, put: commands.Put) -> bool:
+    return not record.settled().attributes.patterns.keys() <= dict(put.fields).keys()
+
+
+def _replaces_declared_value(
+    record: Record, put: commands.Put, decrypt: Callable[[Version | commands.Put], Fields]
+) -> bool:
+    """Return whether the secret has a sealed value from its last SafeSecret until this put."""
+    declared = [old for old in record.history if old.author == authors.SAFESECRET and old.mark != UNDONE]
+    if record.author == authors.SAFESECRET:
+        declared.append(record.content())
+    if not declared:
+        return False
+    managed = {*record.attributes.patterns, *record.attributes.companions}
+    sealed = {field: value for field, value in decrypt(declared[-1]).items() if field not in managed}
+    before = decrypt(record.content())
+    after = decrypt(put)
+    return any(
+        is_equal(value, before.get(field)) and not is_equal(value, after.get(field)) for field, value in sealed.items()
+    )
 
 
 def generated_values(record: Record, fields: Collection[str], decrypt: Decrypt, *, across_deletion: bool) -> Fields:
@@ -27,7 +65,8 @@ def generated_values(record: Record, fields: Collection[str], decrypt: Decrypt, 
         return {}
     missing = set(fields) if settled.deleted else set(fields) - dict(settled.fields).keys()
     found: dict[str, bytes] = {}
-    for version in reversed((*record.history, record.content(record.recipe))):
+    history = record.history if across_deletion else preserved.recent_history(record)
+    for version in reversed((*history, record.content(record.recipe))):
         if version.mark == DELETED and not across_deletion:
             break
         if version.version > settled.version or version.mark in (SUPERSEDED, UNDONE) or version.recipe is None:
@@ -110,8 +149,9 @@ def _find_replaced(
         for field, value in changed.items():
             if is_equal(value, stored.get(field)):
                 holders[field].add(version.version)
+    before_gaps = preserved.before_gaps(record)
     for field in sorted(changed):
-        if replaced := _last_replacement(versions, holders[field], outranks):
+        if replaced := _last_replacement(versions, holders[field], outranks, before_gaps):
             return _Replaced(field, *replaced)
     return None
 
@@ -128,12 +168,14 @@ def _with_true_authors(versions: Sequence[Version]) -> list[Version]:
 
 
 def _last_replacement(
-    versions: Sequence[Version], holders: Set[int], outranks: Callable[[str], bool]
+    versions: Sequence[Version], holders: Set[int], outranks: Callable[[str], bool], before_gaps: Set[int]
 ) -> tuple[int, int] | None:
     """Return the last of the `holders` of a value and the version that replaced it, if its author `outranks`."""
     holder = None  # the version that has the value, until another one replaces it
     replaced = None
     for version in versions:
+        if holder is not None and any(holder.version <= gap < version.version for gap in before_gaps):
+            holder = None  # the version that replaced it is unknown
         if version.mark == UNDONE:
             continue
         if version.version in holders:

@@ -4,17 +4,20 @@ It compares the outcome that the command would have with the spec (reverts.py). 
 """
 
 import functools
+from collections.abc import Container
 from typing import Final
+
+from msgspec.structs import replace
 
 from raftsafe.model import shell
 from raftsafe.model.api import routes
 from raftsafe.model.errors import DOCS, Rejected
 from raftsafe.model.kube.documents import Document
-from raftsafe.node.api import authorship, reverts
+from raftsafe.node.api import authorship, comebacks, reverts
 from raftsafe.node.api.interfaces import Services
 from raftsafe.node.crypto.primitives import NotAuthentic
 from raftsafe.node.store import commands
-from raftsafe.node.store.records import Record
+from raftsafe.node.store.records import Record, Version
 
 _ROUTES: Final = (
     routes.PUT_SECRET,
@@ -66,9 +69,32 @@ def refuse_reverted(services: Services, command: commands.Command, specs: dict[s
             raise _refusal(name, part, list(declared.values))
 
 
+def with_preserved(services: Services, command: commands.Command, declared: Container[str]) -> commands.Command:
+    """Mark the puts that a SafeSecret must not revert later. Returns the same command if there are none.
+
+    `declared` has the secrets for which `find_specs` has found a SafeSecret.
+    """
+
+    def marked[Part: commands.Command](part: Part) -> Part | commands.Put:
+        if not isinstance(part, commands.Put) or (record := services.store.get(part.name)) is None:
+            return part
+        decrypt = functools.partial(_decrypt_version, services, part.name)
+        is_needed = comebacks.must_preserve(record, part, decrypt, has_safesecret=part.name in declared)
+        return replace(part, preserves=True) if is_needed else part
+
+    if not isinstance(command, commands.Batch):
+        return marked(command)
+    changes = tuple(map(marked, command.changes))
+    return command if changes == command.changes else replace(command, changes=changes)
+
+
 def _decrypt(services: Services, record: Record) -> reverts.Fields:
+    return _decrypt_version(services, record.name, record)
+
+
+def _decrypt_version(services: Services, name: str, content: Record | Version | commands.Put) -> reverts.Fields:
     try:
-        return services.decryptor.open_value(record.name, record.generation, record.write_id, record.sealed)
+        return services.decryptor.open_value(name, content.generation, content.write_id, content.sealed)
     except NotAuthentic:  # a write must be able to replace a damaged version
         return {}
 

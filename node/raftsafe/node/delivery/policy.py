@@ -29,6 +29,7 @@ from msgspec.structs import replace
 from raftsafe.model.attributes import NEXT_SUFFIX, NONE, PREVIOUS_SUFFIX
 from raftsafe.node.store import records
 from raftsafe.node.store.canary import Wave
+from raftsafe.node.store.preserved import recent_history
 from raftsafe.node.store.records import Record, Version
 from raftsafe.sidecar.wire import names, reasons
 
@@ -161,10 +162,11 @@ def _may_be_deleted_on_trial(newest: Record, in_pod: Version) -> bool:
     unsettled = (records.UNDONE, records.SUPERSEDED)
     if in_pod.mark not in unsettled:
         return False
-    earlier = [old for old in newest.history if old.version < in_pod.version and old.mark not in unsettled]
+    history = recent_history(newest)
+    earlier = [old for old in history if old.version < in_pod.version and old.mark not in unsettled]
     if earlier:
         return earlier[-1].mark == records.DELETED
-    is_complete = bool(newest.history) and newest.history[0].created_ms == newest.created_ms
+    is_complete = bool(history) and history[0].created_ms == newest.created_ms
     return not is_complete
 
 

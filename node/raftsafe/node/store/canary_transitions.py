@@ -17,6 +17,7 @@ from raftsafe.model.canaries import Cause, Gap
 from raftsafe.model.errors import Rejected
 from raftsafe.model.levels import Level
 from raftsafe.node.store import commands as c
+from raftsafe.node.store import preserved
 from raftsafe.node.store.applier_transitions import change_for_older
 from raftsafe.node.store.authors import AUTOMATIC_UNDO
 from raftsafe.node.store.canary import MAX_ACCOUNTS, MAX_PODS, MAX_SKIPPED, Canary, Contents, Pause, Skipped, Wave
@@ -308,7 +309,8 @@ def undo(
     *older, tried = history_after(record, level, trial=UNDONE)
     if level >= Level.PLANS:
         tried = replace(tried, verdict=verdict)
-    history = trim_history((*older, tried), limits)
+    whole = (*older, tried)
+    history = preserved.put_back(trim_history(whole, limits), whole, record.preserved)
     # Only the time of a release stays, which tells users that any pod may have had the version.
     plan = canary.plan if level >= Level.PLANS else None
     remnant = None if plan is None else Plan(released_ms=plan.released_ms)

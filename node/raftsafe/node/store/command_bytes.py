@@ -42,10 +42,12 @@ KINDS: Final[dict[str, type[Command]]] = {kind.__struct_config__.tag: kind for k
 _OPTIONAL_COLUMNS: Final = (
     *("purpose", "removes_applier", "defect", "author", "untouched", "no_canary"),
     *("if_index", "fallback", "withdraws", "released", "without_overlap", "keeps", "verdict", "is_implied"),
+    "preserves",
 )
 """Columns that a command can do without below their level. Without `purpose`, an edit of both versions restarts the
-canary. Without `defect`, the leader undoes it. Without `keeps`, the history drops its oldest version. Without
-`author`, `untouched` and `verdict`, the history says less. Without the others, an applier has fewer safeguards."""
+canary. Without `defect`, the leader undoes it. Without `keeps` and `preserves`, the history drops its oldest version.
+Without `author`, `untouched` and `verdict`, the history says less. Without the others, an applier has fewer safeguards.
+"""
 _ORIGIN_KEYS: Final = Origin.__required_keys__
 
 

@@ -174,6 +174,8 @@ class Put(_Named, frozen=True, kw_only=True, omit_defaults=True, tag="put"):
     """It has a canary only because the secret is verified."""
     clears_always_canary: Annotated[bool, since_level(Level.PLANS)] = False
     """Without this or `restore`, a put whose attributes have no `always_canary` keeps the current one."""
+    preserves: Annotated[bool, since_level(Level.PLANS)] = False
+    """The history keeps this version, and those that it replaces, beyond its limit (preserved.py)."""
 
     def __post_init__(self) -> None:
         """Reject contradictory options, and sort fields and grants. The conditions skip the work for the common put."""

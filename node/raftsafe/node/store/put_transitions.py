@@ -9,7 +9,7 @@ from raftsafe.model.basic import Mark
 from raftsafe.model.canaries import Cause, Waiver
 from raftsafe.model.errors import DECIDE_ANEW
 from raftsafe.model.levels import Level
-from raftsafe.node.store import authors, canary_requirement
+from raftsafe.node.store import authors, canary_requirement, preserved
 from raftsafe.node.store import canary_transitions as canaries
 from raftsafe.node.store import commands as c
 from raftsafe.node.store import rotation_transitions as rotations
@@ -77,6 +77,7 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
         no_canary=skips_canary,
         verdict=_waiver(command, level, skips_canary=skips_canary),
         verified=verified,
+        preserved=() if old is None else preserved.after_put(old, preserves=command.preserves),
     )
 
 
@@ -139,11 +140,13 @@ def _grants(old: Record | None, command: c.Put, limits: Limits) -> tuple[str, ..
 
 def _history(old: Record, command: c.Put, canary: Canary | None, limits: Limits, level: int) -> tuple[Version, ...]:
     """Return the history after the put. The settled version of its canary stays, even beyond the limit."""
-    history = history_after(old, level, restore=command.restore)
+    whole = history_after(old, level, restore=command.restore)
     settled = 0 if canary is None else canary.before
+    history = whole
     if command.keeps:  # the undo of a canary adds one more version
         history = make_room(history, limits.history - (canary is not None), command.keeps, settled)
-    return trim_history(history, limits, settled)
+    trimmed = trim_history(history, limits, settled)
+    return preserved.put_back(trimmed, whole, preserved.after_put(old, preserves=command.preserves))
 
 
 def _mark(command: c.Put, canary: Canary | None, level: int) -> Mark:

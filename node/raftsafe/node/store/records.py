@@ -199,6 +199,8 @@ class Record(Stored, frozen=True):
     """How the canary of the current version has ended. Read it through verdict_lookup.py, which knows every level."""
     verified: Annotated[bool, since_level(Level.PLANS)] = False
     """A workload of its namespace uses it, and has `verify`. This changes without a new `index`."""
+    preserved: Annotated[tuple[Positive, ...], since_level(Level.PLANS)] = ()
+    """The versions that the history keeps beyond its limit (preserved.py)."""
 
     def __post_init__(self) -> None:
         """Compute `weight`."""

@@ -114,6 +114,12 @@ def _column_names(kind: type[Stored], level: int) -> tuple[str, ...]:
 # -- writing -----------------------------------------------------------------------------------------------------------
 
 
+def _record_columns(level: int, records: Iterable[Record]) -> tuple[Column, ...]:
+    """Return the columns to write. `preserved` is left out while it is empty in all records, as in most stores."""
+    has_preserved = any(record.preserved for record in records)
+    return tuple(column for column in _columns_at(Record, level) if has_preserved or column.name != "preserved")
+
+
 def capture(state: State, keys: Mapping[int, bytes] | None = None) -> Iterator[bytes]:
     """Return the chunks of a snapshot of the state as it is now.
 
@@ -127,14 +133,14 @@ def capture(state: State, keys: Mapping[int, bytes] | None = None) -> Iterator[b
     data_keys = sorted((state.keys if keys is None else keys).items())
     answers = state.answered.rows()
     level = state.level
-    record_columns = _columns_at(Record, state.level)
+    record_columns = _record_columns(level, records.values())
     version_columns = _columns_at(Version, state.level)
     sizes = _Header(state.index, state.floor, len(data_keys), len(purged_names), len(sorted_names), len(state.answered))
     header: dict[str, Any] = {"format": 1, **msgspec.structs.asdict(sizes)}
     # Format 1 has neither key. They are added below for the levels that have them.
     del header["columns"], header["quotas"]
     if level >= Level.NAMES:
-        column_names = _column_names(Record, level), _column_names(Version, level)
+        column_names = tuple(column.name for column in record_columns), _column_names(Version, level)
         header |= {"format": 2, "level": level, "release": state.release, "columns": column_names}
     if level >= Level.QUOTAS:
         header["quotas"] = [(*key, limit) for key, limit in state.quotas.items()]

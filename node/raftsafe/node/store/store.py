@@ -23,6 +23,7 @@ from raftsafe.node.store.changes import Change, Changes
 from raftsafe.node.store.command_bytes import decode
 from raftsafe.node.store.commands import Batch, Command, Purge, Put, ReplaceKey, Reseal, Single
 from raftsafe.node.store.outcomes import Outcome
+from raftsafe.node.store.preserved import recent_history
 from raftsafe.node.store.quotas import Quotas, Usage
 from raftsafe.node.store.records import Limits, Record, Version
 from raftsafe.node.store.state import Draft, Page, State
@@ -300,7 +301,7 @@ class Store:
 
     def history_from(self, record: Record, version: int) -> tuple[Version, ...]:
         """Return a secret's older versions from `version` on, or none if this node no longer knows that one."""
-        history = record.history
+        history = recent_history(record)
         for position in reversed(range(len(history))):
             if history[position].version == version:
                 return history[position:]

@@ -22,7 +22,7 @@ from raftsafe.model.attributes import NONE, merge
 from raftsafe.model.errors import DECIDE_ANEW, Rejected
 from raftsafe.model.levels import Level
 from raftsafe.node.store import applier_transitions as appliers
-from raftsafe.node.store import authors, canary_requirement, effects, quotas
+from raftsafe.node.store import authors, canary_requirement, effects, preserved, quotas
 from raftsafe.node.store import canary_transitions as canaries
 from raftsafe.node.store import commands as c
 from raftsafe.node.store import defect_transitions as defects
@@ -469,9 +469,10 @@ def _roll_back(record: Record, command: c.Rollback, index: int, limits: Limits, 
         kept = ", ".join(str(version.version) for version in record.history) or "none"
         message = f"{record.name} has no version {command.to} any more"
         raise refusal("not_found", message, f"older versions that are kept: {kept}")
-    history = make_room(history_after(record, level), limits.history, command.keeps)
+    whole = history_after(record, level)
+    trimmed = trim_history(make_room(whole, limits.history, command.keeps), limits)
     author = authors.of_write(command.actor) if level >= Level.AUTHORS else ""
-    reverted = record.reverted_to(old, command.t, index, trim_history(history, limits), author)
+    reverted = record.reverted_to(old, command.t, index, preserved.put_back(trimmed, whole, record.preserved), author)
     if command.with_grants:
         # `access` has the grants and attributes that were saved when a restore replaced this version.
         if old.access is None:

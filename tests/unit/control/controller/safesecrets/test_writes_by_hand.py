@@ -13,6 +13,7 @@ from raftsafe.model.levels import Level
 from raftsafe.node.kube.kube_api import KubeApi
 from raftsafe.node.kube.reviews import User
 from raftsafe.node.kube.safesecrets import SafeSecrets
+from raftsafe.node.store.store import Store
 
 pytestmark = pytest.mark.slow
 
@@ -164,6 +165,77 @@ def test_emergency_value_outlasts_the_history(git, safe, store):
         store.change("POST", f"/v1/secrets/{NAME}/rotate", {"now": True})
     assert git.reconcile() == "False" and git.value() == b"fresh"
     assert git.deploy(b"fresh", generate=GENERATE) == "True"
+
+
+def push_out_history(git, **spec):
+    for number in range(12):
+        assert git.deploy(b"release-%d" % number, **spec) == "True"
+
+
+@pytest.mark.parametrize("is_orphaned", [False, True])
+def test_revert_to_a_leaked_value_is_refused_after_many_versions(git, safe, is_orphaned):
+    git.deploy(b"leaked")
+    if is_orphaned:
+        git.prune()
+    assert safe("patch", NAME, "--field", "pw", *["--no-canary"] * (not is_orphaned), stdin=b"fresh").code == 0
+    push_out_history(git)
+    assert git.deploy(b"leaked") == "False" and git.value() == b"release-11"
+
+    assert safe(*EMERGENCY.split(), stdin=b"fresher").code == 0
+    assert git.deploy(b"fresher") == git.deploy(b"other") == "True"
+    assert git.deploy(b"release-11") == git.deploy(b"leaked") == "False"
+    assert git.deploy(b"fresh") == "True" and git.value() == b"fresh"
+
+
+def test_value_that_only_git_has_replaced_is_not_blamed_on_a_later_emergency(git, safe, store):
+    git.deploy(b"leaked", generate=GENERATE)
+    safe(*EMERGENCY.split(), stdin=b"fresh")
+    git.deploy(b"fresh", generate=GENERATE)
+    git.deploy(b"wrong", generate=GENERATE)
+    for _ in range(12):
+        store.change("POST", f"/v1/secrets/{NAME}/rotate", {"now": True})
+    assert git.deploy(b"fresh", generate=GENERATE) == "True" and git.value() == b"fresh"
+
+
+def test_undone_canaries_and_rollbacks_do_not_make_the_store_forget_a_leak(git, safe):
+    git.deploy(b"leaked")
+    safe(*EMERGENCY.split(), stdin=b"fresh")
+    for number in range(6):
+        git.deploy(b"wrong-%d" % number, canary=True)
+        assert safe("rollout", "undo", NAME).code == 0
+    git.prune()
+    for _ in range(11):
+        assert safe("rollback", NAME, "--to", str(git.node.store.get(NAME).version - 2)).code == 0
+    assert git.deploy(b"leaked") == "False" and git.value() != b"leaked"
+
+
+def test_secret_that_has_left_git_preserves_only_the_end_of_its_sealed_value(git, safe):
+    git.deploy(b"sealed")
+    git.prune()
+    for number in range(15):
+        assert safe("put", NAME, "--field", "pw", stdin=b"from-ci-%d" % number).code == 0
+    record = git.node.store.get(NAME)
+    assert [old.version for old in record.history] == [1, 2, *range(6, 16)]
+    reopened = Store()
+    reopened.adopt(reopened.load(git.node.store.capture()))
+    assert reopened.get(NAME) == record
+    # A deletion could lie in the gap, so a pod with a preserved version must not keep it.
+    assert git.node.store.history_from(record, 2) == ()
+
+
+def test_generated_value_returns_after_many_versions(git):
+    git.deploy(b"one", generate=GENERATE)
+    key = git.value("key")
+    push_out_history(git)
+    git.deploy(b"one", generate=GENERATE)
+    assert git.value("key") == key
+
+
+def test_history_keeps_its_limit_without_an_emergency(git, store):
+    for number in range(12):
+        git.deploy(b"release-%d" % number, generate=GENERATE)
+        store.change("POST", f"/v1/secrets/{NAME}/rotate", {"now": True})
+    assert len(git.node.store.get(NAME).history) == 10
 
 
 def test_value_that_is_written_while_the_safesecret_is_gone_lasts(git, safe):
