@@ -84,11 +84,11 @@ spec:
         && rule.operations.all(operation, operation in ['CREATE', 'UPDATE'])
         && rule.resources.all(resource, resource in ['deployments', 'statefulsets', 'daemonsets', 'jobs', 'cronjobs']))
         && hook.matchConditions.exists(condition, condition.expression ==
-        "(has(object.spec.jobTemplate)
-        ? [dyn(object), dyn(object.spec.jobTemplate), dyn(object.spec.jobTemplate.spec.template)]
-        : [dyn(object), dyn(object.spec.template)]).exists(part, has(part.metadata) && (
+        "[dyn(object), dyn(oldObject)].exists(workload, workload != null && (has(workload.spec.jobTemplate)
+        ? [workload, workload.spec.jobTemplate, workload.spec.jobTemplate.spec.template]
+        : [workload, workload.spec.template]).exists(part, has(part.metadata) && (
         has(part.metadata.annotations) && part.metadata.annotations.exists(key, key.startsWith('raftsafe.io/'))
-        || has(part.metadata.labels) && 'raftsafe.io/inject' in part.metadata.labels))"))
+        || has(part.metadata.labels) && 'raftsafe.io/inject' in part.metadata.labels)))"))
   validations:
     - expression: request.operation != 'DELETE'
       message: safe-control may not delete a webhook configuration

@@ -203,11 +203,11 @@ webhooks:
         - key: raftsafe.io/store
           operator: DoesNotExist
     matchConditions:
-      # The workload or one of its templates has an annotation of raftsafe, or the label.
+      # The workload or one of its templates has an annotation of raftsafe, or the label, before or after the request.
       - name: mentions-raftsafe
         expression: >-
-          (has(object.spec.jobTemplate)
-          ? [dyn(object), dyn(object.spec.jobTemplate), dyn(object.spec.jobTemplate.spec.template)]
-          : [dyn(object), dyn(object.spec.template)]).exists(part, has(part.metadata) && (
+          [dyn(object), dyn(oldObject)].exists(workload, workload != null && (has(workload.spec.jobTemplate)
+          ? [workload, workload.spec.jobTemplate, workload.spec.jobTemplate.spec.template]
+          : [workload, workload.spec.template]).exists(part, has(part.metadata) && (
           has(part.metadata.annotations) && part.metadata.annotations.exists(key, key.startsWith('raftsafe.io/'))
-          || has(part.metadata.labels) && 'raftsafe.io/inject' in part.metadata.labels))
+          || has(part.metadata.labels) && 'raftsafe.io/inject' in part.metadata.labels)))

@@ -9,12 +9,16 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from raftsafe.client.connection import Connection
+from raftsafe.client.http import Client
 from raftsafe.control.injector.patch import InjectorSettings
+from raftsafe.control.injector.serving.changes import ChangeFinder
 from raftsafe.control.injector.serving.policies import PolicyReader
 from raftsafe.control.injector.serving.server import application
 from raftsafe.install import installation, manifests
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import Endpoint, Login
+from raftsafe.model.api import routes
 
 from ...fakes.installation import READY
 from ...lab import host
@@ -33,18 +37,30 @@ def admitting_cluster(folder: Path) -> Iterator[ControlPlane]:
         plane.install()
         token = plane.token("ops", "admin", ISSUER)
         api = Api(Endpoint(plane.url, lambda: Login(f"Bearer {token}"), authority=plane.ca_file.read_text()))
-        app = application(InjectorSettings("sidecar", "node:8400"), "raftsafe", lambda: True, PolicyReader(api))
         (context := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)).load_cert_chain(folder / "server.pem")
-        with serving(app, context) as url, Store(plane) as store, kubelet.as_pod(store):
-            _register_webhook(plane, url)
-            yield plane
+        with Store(plane) as store, kubelet.as_pod(store), _as_safe_control(plane, store) as client:
+            changes = ChangeFinder(lambda name: client.get(routes.HISTORY, name).data)
+            injector = InjectorSettings("sidecar", "node:8400")
+            app = application(injector, "raftsafe", lambda: True, PolicyReader(api), find_changed=changes)
+            with serving(app, context) as url:
+                _register_webhook(plane, url)
+                yield plane
+
+
+def _as_safe_control(plane: ControlPlane, store: Store) -> Client:
+    token = plane.folder / "safe-control.token"
+    token.write_text(plane.token("raftsafe", "safe-control", installation.ADMIN_AUDIENCE))
+    env = store.client_env()
+    return Client(Connection(tuple(env["SAFE_SERVER"].split(",")), Path(env["SAFE_CA_FILE"]), token), 5)
 
 
 def _register_webhook(plane: ControlPlane, url: str) -> None:
     hooks, bundle = manifests.webhook("raftsafe"), base64.b64encode(plane.ca_file.read_bytes()).decode()
     hooks["webhooks"] = hooks["webhooks"][:2]
-    for hook in hooks["webhooks"]:
+    validating = manifests.webhook("raftsafe", installation.VALIDATING)
+    for hook in (*hooks["webhooks"], *validating["webhooks"]):
         hook["clientConfig"] = {"url": url + hook["clientConfig"]["service"]["path"], "caBundle": bundle}
+    plane.create("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", **validating)
     plane.create("/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations", **hooks)
     (template,) = (each["spec"]["template"] for each in manifests.load() if each["kind"] == "Deployment")
     pods = "/api/v1/namespaces/raftsafe/pods"

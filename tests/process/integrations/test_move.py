@@ -183,10 +183,33 @@ def test_a_move_compares_the_copies_of_a_secret_that_requires_a_canary(plane, tm
     assert "helm upgrade" in release.changes_nothing()
 
 
+@pytest.mark.parametrize("helm", [pytest.param(3, marks=pytest.mark.nightly), 4])
+@pytest.mark.parametrize("command", [UPGRADE, "helm rollback web 1"], ids=["upgrade", "rollback"])
+def test_the_pods_go_back_to_an_outdated_secret_only_with_a_move_back(plane, tmp_path, helm, command):
+    release = Release(plane, tmp_path, helm).moved()
+    assert f"`safe move {release.name} --back" in release.run(command, 1)
+    assert release.annotations()["raftsafe.io/inject"] == "true"
+    release.move("--back")
+    release.deploy()
+    release.run(UPGRADE)
+    assert (release.password(), release.annotations()) == (NEW_PASSWORD, {"team": "a"})
+
+
+@pytest.mark.parametrize(("helm", "option"), [(3, "--atomic"), (4, "--rollback-on-failure")])
+def test_a_failed_first_move_is_rolled_back_even_after_an_undone_canary(plane, tmp_path, helm, option):
+    release = Release(plane, tmp_path, helm)
+    release.move()
+    release.run(f"printf {NEW_PASSWORD} | safe patch {release.name} --field password --canary {LATER}")
+    release.run(f"safe rollout undo {release.name}")
+    release.run(f"{UPGRADE} -f raftsafe.yaml {option} --timeout 2s", 1)  # no pod becomes ready here
+    deployment = release.get("deployments/web", "apis/apps/v1")
+    assert (deployment["metadata"]["generation"], release.annotations()) == (3, {"team": "a"})
+
+
 def test_a_stale_value_is_never_imported(plane, tmp_path):
     release = Release(plane, tmp_path).moved()
     release.changes_nothing()
-    release.run("helm rollback web 1")
+    release.run(f"{UPGRADE} --set-string 'podAnnotations.raftsafe\\.io/inject=false'")
     assert "not known to be the same" in release.changes_nothing(code=1)
     release.deploy()
     release.run(f"safe purge {release.name} --yes")

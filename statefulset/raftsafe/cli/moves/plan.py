@@ -14,6 +14,7 @@ from raftsafe.cli.moves.release import Release, Render
 from raftsafe.cli.moves.request import Request, without_namespace
 from raftsafe.cli.moves.settings import Reach, Setting
 from raftsafe.cli.moves.values_file import nested
+from raftsafe.control.injector import restarters
 from raftsafe.control.injector.annotations import INJECT, PREFIX, REFERENCED, list_items, qualified_name
 from raftsafe.model.kube.pods import names_any
 
@@ -142,13 +143,23 @@ def _forward_block(current: Mapping[str, str], workloads: Sequence[Workload], re
     has_sidecar = any(workload.asks for workload in workloads)
     if has_sidecar:
         # These pods already use the store, and a new default would change how they are notified.
-        return {INJECT: "true", REPLACE: _list_with(current.get(REPLACE, ""), names)}
+        block = {INJECT: "true", REPLACE: _list_with(current.get(REPLACE, ""), names)}
+        if not current.get(_NOTIFY) and any(_would_miss_restart(workload, block) for workload in workloads):
+            block[_NOTIFY] = "restart"
+        return block
     return {
         INJECT: "true",
         # A move back leaves its list behind. It is ignored here, or all of its Secrets would move again.
         REPLACE: ", ".join(sorted(names)),
         _NOTIFY: current.get(_NOTIFY, "restart"),
     }
+
+
+def _would_miss_restart(workload: Workload, block: Block) -> bool:
+    """Return whether Reloader or Wave restarts the workload for a Secret that the block replaces."""
+    source = workload.source
+    pod = {"metadata": {"annotations": {**workload.annotations, **block}}, "spec": source.template["spec"]}
+    return bool(restarters.mistake(source.kind, source.annotations, pod))
 
 
 def _list_with(text: str, names: set[str]) -> str:

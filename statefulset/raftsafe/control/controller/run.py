@@ -34,12 +34,14 @@ from raftsafe.control.controller.tasks import PeriodicTask, Tasks
 from raftsafe.control.controller.webhook import Webhooks
 from raftsafe.control.injector.patch import InjectorSettings
 from raftsafe.control.injector.serving.certificate import CHECK_INTERVAL_SECONDS, Certificate
+from raftsafe.control.injector.serving.changes import ChangeFinder
 from raftsafe.control.injector.serving.policies import PolicyReader
 from raftsafe.control.injector.serving.server import WebhookServer
 from raftsafe.install.installation import IDENTITY, is_release_sidecar, pod_admin_url
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import in_cluster
 from raftsafe.kube.errors import ForbiddenError, UnavailableError
+from raftsafe.model.api import routes
 from raftsafe.model.errors import describe_unexpected
 from raftsafe.model.kube import kube_paths
 from raftsafe.runtime import unhandled
@@ -109,6 +111,7 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
         disruptions.obstacles,
         bundles,
         lambda: access.trouble,
+        ChangeFinder(lambda name: member_store.get(routes.HISTORY, name)),
     )
     await webhook.start(settings.port, certificate.context)
     log.info("webhook on port %d for %s", webhook.port, settings.service)

@@ -24,8 +24,10 @@ from raftsafe.control.injector import (
     merge,
     mistakes,
     needs,
+    omissions,
     pods,
     restart,
+    restarters,
     restored,
     vault,
     verify,
@@ -36,6 +38,7 @@ from raftsafe.control.injector.checks import warnings
 from raftsafe.control.injector.patch import InjectorSettings, Operation, patch, set_metadata
 from raftsafe.control.injector.replacement import rewrite
 from raftsafe.model.kube import services, short_verify
+from raftsafe.model.kube.workload import template_of
 from raftsafe.sidecar.wire import names
 
 API_VERSION: Final = "admission.k8s.io/v1"
@@ -138,6 +141,18 @@ def warn_of_denial(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
 
 
+def dropped_secrets(body: Mapping[str, Any]) -> list[str]:
+    """Return the secrets that a workload's update may drop only if they are unchanged. An invalid `body` has none."""
+    try:
+        request = body["request"]
+        workload, stored = request["object"], request.get("oldObject")
+        if not stored or restart.owner(workload["metadata"])[0]:  # nobody would read the denial of a controller
+            return []
+        return omissions.dropped(request["kind"]["kind"], stored, workload, request["namespace"])
+    except KeyError, TypeError, AttributeError:
+        return []
+
+
 def review_workload(
     body: Mapping[str, Any], injector: InjectorSettings, own_namespace: str, policies: Policies = None
 ) -> dict[str, Any]:
@@ -152,13 +167,14 @@ def review_workload(
     if namespace in SYSTEM_NAMESPACES | {own_namespace}:
         return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
 
-    def forecast(workload: Mapping[str, Any]) -> _Forecast:
-        return _forecast(request["kind"]["kind"], workload, namespace, injector, policies)
-
-    new = forecast(request["object"])
+    kind, workload, stored = request["kind"]["kind"], request["object"], request.get("oldObject")
+    new = _forecast(kind, workload, namespace, injector, policies)
     # Nobody would read the denial of a controller's request, and a CronJob would stop running.
-    if new.mistakes and not restart.owner(request["object"]["metadata"])[0]:
-        old = forecast(request["oldObject"]).mistakes if request.get("oldObject") else {}
+    if new.mistakes and not restart.owner(workload["metadata"])[0]:
+        old = _forecast(kind, stored, namespace, injector, policies).mistakes if stored else {}
+        # This mistake stops no pod, so nothing but a denied release would make anybody repair it.
+        if "restart" in old and restarters.is_release(template_of(kind, stored), template_of(kind, workload)):
+            del old["restart"]
         if added := [mistake for place, mistake in new.mistakes.items() if place not in old]:
             return deny(body, added[0])
     if new.warnings:
@@ -167,8 +183,8 @@ def review_workload(
 
 
 class _Forecast(NamedTuple):
-    mistakes: dict[Literal["workload", "pod"], str]
-    """The first reason to deny the workload that is in its metadata, and the first that is in its pods."""
+    mistakes: dict[Literal["workload", "restart", "pod"], str]
+    """The first reason to deny the workload that is in its metadata, in how it is restarted, and in its pods."""
     warnings: list[str]
     """They include those reasons."""
 
@@ -180,10 +196,14 @@ def _forecast(
     try:
         pod = workloads.predict_pod(kind, workload, policies or ())
         misplaced = list(workloads.mistakes(kind, workload, pod))
+        missed_restart = workloads.missed_restart(kind, workload, pod)
         messages = [*misplaced, *workloads.warnings(kind, workload, pod)]
     except KeyError, TypeError, AttributeError:
         raise ValueError("the workload has no valid pod template") from None
     found = _Forecast({"workload": "; ".join(misplaced)} if misplaced else {}, _fit_warnings(messages))
+    if missed_restart:
+        found.mistakes["restart"] = missed_restart
+        found.warnings.extend(_fit_warnings([missed_restart]))
     try:
         found.warnings.extend(_fit_warnings(inject(pod, namespace, injector, policies).warnings))
     except PodDenied as denied:

@@ -9,9 +9,9 @@ A pod without `verify` is never restarted unasked, as with a Kubernetes Secret.
 from typing import Final
 
 from raftsafe.control.injector import pods, restart, vault
-from raftsafe.control.injector.annotations import PREFIX, REPLACE_SECRETS, list_items
+from raftsafe.control.injector.annotations import PREFIX
 from raftsafe.control.injector.pods import Container, Pod
-from raftsafe.control.injector.replacement import environment, volumes
+from raftsafe.control.injector.replacement import environment, secret_names, volumes
 from raftsafe.model.kube.short_verify import ANNOTATION
 from raftsafe.sidecar.settings.notify_rule import CONTAINER, RESTART
 
@@ -43,7 +43,7 @@ def _implies_restart(pod: Pod) -> bool:
 
 def _pins_replaced_secret(pod: Pod) -> bool:
     """Return whether a container gets a replaced Secret as variables or through a subPath, which are never updated."""
-    replaced = replaced_names(pod)
+    replaced = secret_names.listed(pod)
     by_name = pods.volumes_by_name(pod)
     replaced_volumes = {name for name, each in by_name.items() if replaced.intersection(volumes.secret_names(each))}
 
@@ -52,9 +52,3 @@ def _pins_replaced_secret(pod: Pod) -> bool:
         return bool(replaced & environment.secret_names(container)) or any(map(volumes.is_pinned, mounts))
 
     return any(map(is_pinned, pods.containers(pod)))
-
-
-def replaced_names(pod: Pod) -> set[str]:
-    """Return the Secrets that the annotation `replace-secrets` lists, without their namespace."""
-    listed = (pod["metadata"].get("annotations") or {}).get(PREFIX + REPLACE_SECRETS, "")
-    return {item.rpartition("/")[2] for item in list_items(listed)}

@@ -9,10 +9,10 @@ import difflib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from raftsafe.control.injector import amounts, hold, implied, pods, restart, tools
+from raftsafe.control.injector import amounts, hold, implied, pods, restart, restarters
 from raftsafe.control.injector.annotations import INJECT, KNOWN, PREFIX, STATUS
 from raftsafe.control.injector.pods import Pod, deep_copy
-from raftsafe.control.injector.replacement import environment, volumes
+from raftsafe.control.injector.replacement import secret_names
 from raftsafe.model.kube.documents import MutableDocument
 from raftsafe.model.kube.workload import template_of, template_path
 
@@ -39,7 +39,7 @@ def predict_pod(kind: str, workload: Mapping[str, Any], policies: Iterable[Mappi
 def mistakes(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
     """Yield each reason why the webhook would never see annotations that are meant for the pods."""
     annotations = pod["metadata"].get("annotations") or {}
-    inject = _inject(pod)
+    inject = secret_names.inject_setting(pod)
     place = ".".join((*template_path(kind), "metadata", "annotations"))
     if inject == "false":
         return
@@ -52,15 +52,14 @@ def mistakes(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
         yield f'no effect without `{INJECT}: "true"` in {place}; add that, or remove: {", ".join(ignored)}'
 
 
-def _inject(pod: Pod) -> str | None:
-    metadata = pod["metadata"]
-    value: str | None = {**(metadata.get("labels") or {}), **(metadata.get("annotations") or {})}.get(INJECT)
-    return value
+def missed_restart(kind: str, workload: Mapping[str, Any], pod: Pod) -> str:
+    """Return why the workload would miss the restarts that another tool gives its twin, or ""."""
+    return restarters.mistake(kind, workload["metadata"].get("annotations") or {}, pod)
 
 
 def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
     """Yield a warning for each way in which the updates of the workload's pods may not be what its author expects."""
-    if _inject(pod) != "true":
+    if secret_names.inject_setting(pod) != "true":
         return
     pod = implied.with_restart(pod)
     updates_on_delete = (workload["spec"].get("updateStrategy") or {}).get("type") == "OnDelete"
@@ -70,8 +69,6 @@ def warnings(kind: str, workload: Mapping[str, Any], pod: Pod) -> Iterator[str]:
             "RollingUpdate, or delete the pods yourself"
         )
     if kind in restart.WORKLOADS:
-        replaced = _referenced_secrets(pod["spec"]) & implied.replaced_names(pod)
-        yield from tools.restarter_warnings(workload["metadata"].get("annotations") or {}, pod, replaced)
         yield from hold.workload_warnings(kind, workload["spec"], pod)
 
 
@@ -84,18 +81,12 @@ def _mistyped_inject(pod: Pod) -> Iterator[str]:
         yield f"{keys[similar]} is unknown, so the pods get no secrets; did you mean {INJECT}?"
 
 
-def _referenced_secrets(spec: MutableDocument) -> set[str]:
-    referenced = {name for container in _containers(spec) for name in environment.secret_names(container)}
-    referenced.update(name for volume in spec.get("volumes") or () for name in volumes.secret_names(volume))
-    return referenced
-
-
 def _own_settings(workload: Mapping[str, Any]) -> set[str]:
     """Return the pod annotations, and the label, that are on the workload itself or on a CronJob's Job template."""
     found: set[str] = set()
     for owner in (workload, workload["spec"].get("jobTemplate") or {}):
         metadata = owner.get("metadata") or {}
-        if _inject({"metadata": metadata}) != "false":
+        if secret_names.inject_setting({"metadata": metadata}) != "false":
             found |= _POD_ANNOTATIONS.intersection(metadata.get("annotations") or ())
             found |= {INJECT}.intersection(metadata.get("labels") or ())
     return found

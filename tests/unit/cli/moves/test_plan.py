@@ -210,3 +210,13 @@ def test_moving_back_removes_the_sidecar_only_if_nothing_else_needs_it(annotatio
 def test_moving_back_names_a_workload_whose_template_has_the_annotations():
     plan = back(MOVED, lambda values: [*web(values), workload("fixed", MOVED)])
     assert plan.problems == ["the annotations of Deployment shop/fixed do not come from a values file"]
+
+
+@pytest.mark.parametrize(("own", "notify"), [({}, "restart"), ({"raftsafe.io/notify": "none"}, "none")])
+@pytest.mark.parametrize("tool", ["reloader.stakater.com/auto", "wave.pusher.com/update-on-config-change"])
+def test_pods_with_a_sidecar_keep_the_restarts_that_another_tool_gave_them(tool, own, notify):
+    injected = {"raftsafe.io/inject": "true", "raftsafe.io/secrets": "token", **own}
+    plan = forward(
+        lambda values: [workload("web", values["podAnnotations"], own={tool: "true"})], {"podAnnotations": injected}
+    )
+    assert plan.result.workloads[0].annotations["raftsafe.io/notify"] == notify

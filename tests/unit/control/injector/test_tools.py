@@ -1,4 +1,4 @@
-"""Warnings about what surrounds a pod with replaced Secrets: other tools, its runtime, and how it is applied."""
+"""What surrounds a pod with replaced Secrets: other tools, its runtime, and how it is applied."""
 
 import pytest
 
@@ -27,6 +27,15 @@ def warnings(template, own=None, kind="Deployment"):
     return found
 
 
+def refusal(template, own=None, kind="Deployment", old=None, **spec):
+    """Return the message that denies the workload, or "". `old` is its pod template before an update."""
+    body = review_of(kind, template, **spec)
+    metadata = {"name": "web", "annotations": own}
+    body["request"]["object"]["metadata"] = metadata
+    body["request"]["oldObject"] = old and review_of(kind, old)["request"]["object"] | {"metadata": metadata}
+    return review_workload(body, INJECTOR, "raftsafe")["response"].get("status", {}).get("message", "")
+
+
 @pytest.mark.parametrize(
     ("annotations", "secrets"),
     [
@@ -40,17 +49,29 @@ def warnings(template, own=None, kind="Deployment"):
         ({"reloader.stakater.com/auto": "false", "configmap.reloader.stakater.com/auto": "true"}, ""),
     ],
 )
-def test_reloader_is_reported_until_the_store_notifies_instead(annotations, secrets):
-    for found in (warnings(moved(), annotations), warnings(moved(annotations))):
-        assert [f"changes of {secrets} in" in text for text in found] == [True] * bool(secrets)
-    assert warnings(moved(RESTART), annotations) == warnings(moved(), annotations, "CronJob") == []
+def test_a_workload_that_relies_on_reloader_is_denied_until_it_says_how_it_is_notified(annotations, secrets):
+    for message in (refusal(moved(), annotations), refusal(moved(annotations))):
+        assert f"Reloader does not see changes of {secrets} in" in message if secrets else not message
+    assert refusal(moved(), annotations, "CronJob") == ""
+    for setting in (RESTART, {"raftsafe.io/notify": "none"}):
+        assert (refusal(moved(setting), annotations), warnings(moved(setting), annotations)) == ("", [])
 
 
-def test_wave_is_reported_even_with_restarts_because_it_needs_the_secret():
-    (warning,) = warnings(moved(RESTART), WAVE)
-    assert "Wave" in warning and "db, tls" in warning
-    assert warnings(pod(replacing("db")), WAVE | AUTO) == []
-    assert warnings(moved({"raftsafe.io/inject": "false"}), WAVE | AUTO) == []
+def test_a_workload_that_relies_on_wave_is_denied_too():
+    assert "Wave does not see changes of db, tls in the store; add `raftsafe.io/notify:" in refusal(moved(), WAVE)
+    for template in (moved(RESTART), pod(replacing("db")), moved({"raftsafe.io/inject": "false"})):
+        assert (refusal(template, WAVE | AUTO), warnings(template, WAVE | AUTO)) == ("", [])
+
+
+@pytest.mark.parametrize("tool", [AUTO, WAVE])
+def test_a_stored_workload_is_scaled_and_restarted_but_gets_no_release_without_notify(tool):
+    reloaded = DB | {"env": [*DB["env"], {"name": "STAKATER_SETTINGS_CONFIGMAP", "value": "1"}]}
+    marks = ("control.raftsafe.io/restarted-at", "kubectl.kubernetes.io/restartedAt", "wave.pusher.com/config-hash")
+    for template in (moved(), moved(containers=[reloaded, FILES]), *(moved({mark: "1"}) for mark in marks)):
+        assert refusal(template, tool, old=moved(), replicas=7) == ""
+    assert ask(moved(tool))["allowed"]
+    assert "notify: restart" in refusal(moved(containers=[DB | {"image": "db:2"}, FILES]), tool, old=moved())
+    assert refusal(moved(RESTART), tool, old=moved()) == ""
 
 
 @pytest.mark.parametrize(

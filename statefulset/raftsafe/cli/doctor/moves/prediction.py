@@ -161,10 +161,12 @@ def _decide(scene: Scene, workload: Workload) -> Workload:
     policies = _policies(scene, source)
     try:
         pod = _pod(scene, workload, policies or ())
-        misplaced = list(workloads.mistakes(source.kind, source.as_workload, pod))
-        if misplaced and not source.is_live:
-            return replace(workload, denial="; ".join(misplaced))
-        workload = replace(workload, warnings=[*misplaced, *workloads.warnings(source.kind, source.as_workload, pod)])
+        mistakes = list(workloads.mistakes(source.kind, source.as_workload, pod))
+        if missed_restart := workloads.missed_restart(source.kind, source.as_workload, pod):
+            mistakes.append(missed_restart)
+        if mistakes and not source.is_live:
+            return replace(workload, denial="; ".join(mistakes))
+        workload = replace(workload, warnings=[*mistakes, *workloads.warnings(source.kind, source.as_workload, pod)])
         return _admit(scene, workload, pod, policies)
     except PodDenied as denied:
         return replace(workload, denial=str(denied))

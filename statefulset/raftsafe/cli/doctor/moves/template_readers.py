@@ -1,6 +1,7 @@
 """Finds the controllers that read the Secrets of a pod template through the API. The webhook changes only pods.
 
-KEDA resolves the variables of one container of what it scales. Flagger copies each Secret for its primary pods.
+KEDA resolves the variables of one container of what it scales. Flagger copies each Secret for its primary pods, and
+Wave hashes them.
 """
 
 from collections.abc import Iterator, Sequence
@@ -13,11 +14,14 @@ from raftsafe.cli.doctor.moves.objects import Object, dig, dig_list
 from raftsafe.cli.doctor.moves.prediction import REPLACE, Workload
 from raftsafe.cli.doctor.moves.references import Reference
 from raftsafe.cli.doctor.moves.scene import Scene
+from raftsafe.control.injector.restarters import WAVE
 
 
 def still_reading(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Report each such controller that needs a replaced Secret."""
     moved = {each.source.key: each for each in workloads if each.replaced and not each.unserved}
+    for workload in moved.values():
+        yield from _wave(scene, workload)
     for reader in scene.objects.values():
         if reader.kind == "ScaledJob" and (workload := moved.get(reader.key)):
             yield from _keda(scene, reader, workload, dig(reader.body, "spec", "envSourceContainerName"))
@@ -35,6 +39,24 @@ def still_reading(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Findi
                     f"turn its config tracking off, or keep it out of {REPLACE}",
                     cause=f"Flagger copies {name}",
                 )
+
+
+def _wave(scene: Scene, workload: Workload) -> Iterator[Finding]:
+    source = workload.source
+    for secret in _required(workload) if source.annotations.get(WAVE) == "true" else ():
+        name = secret.partition("/")[2]
+        what = f"{source.at()}: Wave can keep the pods Pending without the Kubernetes Secret {name}"
+        remedy = "set `optional: true` on the references to it; until then, the Secret must exist"
+        yield about(source, "references", _level(scene, secret), what, remedy, cause=f"Wave needs {name}")
+
+
+def _required(workload: Workload) -> list[str]:
+    """Return the replaced Secrets to which the pod template has a reference that is not optional."""
+    return sorted(workload.replaced & {each.secret for each in references.find(workload.source) if not each.optional})
+
+
+def _level(scene: Scene, needed_secret: str) -> Level:
+    return "FAIL" if scene.has_kubernetes_secret(needed_secret) is False else "warn"
 
 
 def _target(reader: Object, field: str) -> tuple[str, str, str]:
@@ -56,7 +78,7 @@ def _keda(scene: Scene, reader: Object, workload: Workload, container_name: obje
             remedy = f"give the trigger a Secret of its own in a TriggerAuthentication, or keep {name} out of {REPLACE}"
             yield about(reader, "references", "FAIL", what, remedy, cause=f"KEDA reads {variables[0]} from {name}")
         elif not reference.optional:
-            level: Level = "FAIL" if scene.has_kubernetes_secret(reference.secret) is False else "warn"
+            level = _level(scene, reference.secret)
             what = f"{reader.at()}: KEDA stops scaling {workload.source.title} without the Kubernetes Secret {name}"
             remedy = "set `optional: true` on the container's references to it; until then, the Secret must exist"
             yield about(reader, "references", level, what, remedy, cause=f"KEDA needs {name}")

@@ -4,26 +4,29 @@ A slow replica stays in service. One that answers no probe becomes unready after
 
 The webhooks do not authenticate their callers. Anyone who can connect can learn which members are unavailable, and have
 the ConfigMap `raftsafe-ca`, which has only a public certificate, created in a namespace. The review of workloads
-does not query the store, so it reveals nothing about secrets.
+also tells them whether a secret whose name they know has changed since its first version, and nothing else about it.
 """
 
 import asyncio
 import contextlib
 import errno
+import functools
 import json
 import logging
 import select
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
 from aiohttp import web
 
+from raftsafe.control.injector import omissions
 from raftsafe.control.injector.admission import (
     Policies,
     deny,
     disrupted_pod,
+    dropped_secrets,
     needs_services,
     policy_namespace,
     review,
@@ -59,6 +62,7 @@ log = logging.getLogger("safe-control.webhook")
 
 ReadPolicies = Callable[[str, bool], Awaitable[Policies]]
 _CreateBundle = Callable[[str], Awaitable[None]]
+_FindChanged = Callable[[Sequence[str]], Awaitable[str]]
 FindObstacles = Callable[[str, bool], list[str]]
 """Takes a pod's name and whether it is being evicted, and describes why it may not be stopped yet. It may block."""
 
@@ -71,25 +75,19 @@ def application(
     find_obstacles: FindObstacles | None = None,
     create_bundle: _CreateBundle | None = None,
     trouble: Callable[[], str] = str,
+    find_changed: _FindChanged | None = None,
 ) -> web.Application:
     """Return the web application with the admission routes and the probes. `read` lists a namespace's policies, and
     `create_bundle` gives a namespace the ConfigMap that injected pods mount. `trouble` returns what the replica cannot
-    do, ready or not, which is then the text of the readiness probe.
+    do, ready or not, which is then the text of the readiness probe. `find_changed` returns the first of some
+    secrets that has changed since its import.
     """
-
-    async def parse(request: web.Request) -> tuple[dict[str, Any], Policies]:
-        """Returns the AdmissionReview and the policies of its namespace."""
-        body = await _read_object(request)
-        if not read or not (pod_namespace := policy_namespace(body)):
-            return body, None
-        policies = await read(pod_namespace, needs_services(body))
-        _drop_if_given_up(request)
-        return body, policies
 
     async def mutate(request: web.Request) -> web.Response:
         """Review a pod, and log if it is injected or denied. A dry run leaves no trace."""
         try:
-            body, policies = await parse(request)
+            body = await _read_object(request)
+            policies = await _read_policies(read, request, body)
             answer = _within_budget(lambda: review(body, injector, namespace, policies), body, deny)
         except (ValueError, RecursionError) as error:
             return _bad_request(error)
@@ -117,8 +115,12 @@ def application(
         fail.
         """
         try:
-            body, policies = await parse(request)
-            answer = _within_budget(lambda: review_workload(body, injector, namespace, policies), body, warn_of_denial)
+            body = await _read_object(request)
+            answer = await _deny_omission(find_changed, body)
+            if answer is None:
+                policies = await _read_policies(read, request, body)
+                decide = functools.partial(review_workload, body, injector, namespace, policies)
+                answer = _within_budget(decide, body, warn_of_denial)
         except (ValueError, RecursionError) as error:
             return _bad_request(error)
         response = web.json_response(answer)
@@ -143,6 +145,22 @@ def application(
     app.router.add_get("/livez", livez)
     app.router.add_get("/readyz", readyz)
     return app
+
+
+async def _read_policies(read: ReadPolicies | None, request: web.Request, body: dict[str, Any]) -> Policies:
+    """Return the policies of the review's namespace."""
+    if not read or not (pod_namespace := policy_namespace(body)):
+        return None
+    policies = await read(pod_namespace, needs_services(body))
+    _drop_if_given_up(request)
+    return policies
+
+
+async def _deny_omission(find_changed: _FindChanged | None, body: dict[str, Any]) -> dict[str, Any] | None:
+    """Return the denial of an update that sends pods back to an outdated Secret, or None for any other review."""
+    dropped = dropped_secrets(body)
+    changed = await find_changed(dropped) if find_changed and dropped else ""
+    return deny(body, omissions.denial(changed)) if changed else None
 
 
 def _within_budget(
@@ -233,9 +251,10 @@ class WebhookServer:
         find_obstacles: FindObstacles | None = None,
         create_bundle: _CreateBundle | None = None,
         trouble: Callable[[], str] = str,
+        find_changed: _FindChanged | None = None,
     ) -> None:
         self._runner = web.AppRunner(
-            application(injector, namespace, ready, read, find_obstacles, create_bundle, trouble),
+            application(injector, namespace, ready, read, find_obstacles, create_bundle, trouble, find_changed),
             access_log=None,
             shutdown_timeout=SHUTDOWN_TIMEOUT_SECONDS,
             keepalive_timeout=KEEPALIVE_SECONDS,

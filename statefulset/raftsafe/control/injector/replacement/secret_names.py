@@ -1,0 +1,31 @@
+"""Finds the Secrets that a pod or a template refers to, and those that it asks to replace. Pure."""
+
+from raftsafe.control.injector import pods
+from raftsafe.control.injector.annotations import INJECT, PREFIX, REPLACE_SECRETS, list_items
+from raftsafe.control.injector.pods import Pod
+from raftsafe.control.injector.replacement import environment, volumes
+
+
+def inject_setting(pod: Pod) -> str | None:
+    """Return the annotation `inject`, or else the label."""
+    metadata = pod.get("metadata") or {}
+    value: str | None = {**(metadata.get("labels") or {}), **(metadata.get("annotations") or {})}.get(INJECT)
+    return value
+
+
+def listed(pod: Pod) -> set[str]:
+    """Return the Secrets that the annotation `replace-secrets` lists, without their namespace."""
+    annotations = (pod.get("metadata") or {}).get("annotations") or {}
+    return {item.rpartition("/")[2] for item in list_items(annotations.get(PREFIX + REPLACE_SECRETS, ""))}
+
+
+def referenced(pod: Pod) -> set[str]:
+    """Return the Secrets that the pod's variables and volumes refer to."""
+    names = {name for container in pods.containers(pod) for name in environment.secret_names(container)}
+    names.update(name for volume in pod["spec"].get("volumes") or () for name in volumes.secret_names(volume))
+    return names
+
+
+def replaced(pod: Pod) -> set[str]:
+    """Return the Secrets that the pod refers to, and gets from the store."""
+    return referenced(pod) & listed(pod) if inject_setting(pod) == "true" else set()

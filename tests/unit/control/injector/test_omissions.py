@@ -1,0 +1,82 @@
+"""An update of a Helm release must not send pods back to an outdated Secret by omitting their annotations."""
+
+import threading
+
+import pytest
+from aiohttp.test_utils import TestClient, TestServer
+
+from raftsafe.client.errors import UNAVAILABLE, ClientError
+from raftsafe.control.injector.serving import changes
+from raftsafe.control.injector.serving.server import application
+from raftsafe.model.api.answers import History, Version
+
+from ....e2e.charts.manifests import from_key
+from .webhook import INJECTOR, review_of
+
+INJECT, REPLACE = "raftsafe.io/inject", "raftsafe.io/replace-secrets"
+HELM = {"app.kubernetes.io/managed-by": "Helm"}
+
+
+def template(annotations=None, secret="db"):
+    container = {"name": "web", "image": "web:1", "command": ["/web"], "env": [from_key("A", secret, "a")]}
+    return {"metadata": {"annotations": annotations}, "spec": {"containers": [container]}}
+
+
+def history(newest, repeated=()):
+    versions = (Version(version=n, created_ms=0, fields=(), repeated=n in repeated) for n in range(newest, 0, -1))
+    return lambda name: History(name=name, deleted=False, versions=tuple(versions))
+
+
+async def refusal(new, read_history, kind="Deployment", labels=HELM):
+    body = review_of(kind, new)
+    stored = review_of(kind, template({INJECT: "true", REPLACE: "db, unused"}))["request"]["object"]
+    body["request"]["oldObject"] = stored | {"metadata": {"name": "web", "labels": labels}}
+    app = application(INJECTOR, "raftsafe", lambda: True, find_changed=changes.ChangeFinder(read_history))
+    async with TestClient(TestServer(app)) as client:
+        response = (await (await client.post("/validate", json=body)).json())["response"]
+    return "" if response["allowed"] else response["status"]["message"]
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet", "CronJob"])
+@pytest.mark.parametrize("left", [None, {INJECT: "true", "raftsafe.io/secrets": "token"}])
+async def test_dropping_a_changed_secret_is_denied(kind, left):
+    assert "`safe move shop/db --back" in await refusal(template(left), history(2), kind)
+
+
+@pytest.mark.parametrize(
+    "new",
+    [
+        template({INJECT: "false"}),
+        template({INJECT: "true", REPLACE: "unused"}),
+        template({INJECT: "true", REPLACE: "", "raftsafe.io/secrets": "token"}),
+        template({INJECT: "true", REPLACE: "db"}),
+        template(secret="other"),
+    ],
+)
+async def test_an_update_that_omits_nothing_that_it_needs_does_not_ask_the_store(new):
+    asked = []
+    assert (await refusal(new, asked.append), asked) == ("", [])
+
+
+async def test_a_secret_with_its_imported_values_can_be_dropped():
+    assert await refusal(template(), history(1)) == await refusal(template(), history(3, repeated=[1])) == ""
+    assert await refusal(template(), history(3, repeated=[2]))
+
+
+async def test_a_workload_without_helm_leaves_by_losing_its_annotations():
+    assert await refusal(template(), history(2), labels=None) == ""
+
+
+@pytest.mark.parametrize("code", ["unavailable", "not_found", "forbidden"])
+async def test_a_store_that_gives_no_history_denies_nothing(code):
+    def fail(_):
+        raise ClientError("no", code=code, exit_code=UNAVAILABLE)
+
+    assert await refusal(template(), fail) == ""
+
+
+async def test_a_store_that_hangs_denies_nothing(monkeypatch):
+    monkeypatch.setattr(changes, "TIMEOUT_SECONDS", 0.05)
+    ended = threading.Event()
+    assert await refusal(template(), lambda name: ended.wait(10) and history(2)(name)) == ""
+    ended.set()
