@@ -90,7 +90,7 @@ async def restore(api: AdminApi, call: Call[bytes, RestoreQuery]) -> Restored:
         # A store that takes no changes yet cannot make one.
         has_useful_plan = LOWEST_WRITABLE <= api.services.store.level < NEWEST
         skips_plan = query.verify_only and not has_useful_plan
-        restorer = Restorer(api, reader, tally, selection, as_of, replace=query.replace and not skips_plan, dry=dry)
+        restorer = Restorer(api, reader, tally, selection, as_of, replace=query.replace, dry=dry)
         async for records in receive_records(request, reader):
             decrypted = verifier.add(records)
             if skips_plan:
@@ -98,7 +98,7 @@ async def restore(api: AdminApi, call: Call[bytes, RestoreQuery]) -> Restored:
             else:
                 await restorer.restore(records, decrypted)
         contents = verifier.view(selection)
-        await restorer.finish()
+        await restorer.finish(skips_plan=skips_plan)
     details |= tally.counts
     if not dry and not partial and (skipped := tally.steps["skipped"]):
         raise _incomplete_error(skipped[0], tally.counts["skipped"])
@@ -201,11 +201,17 @@ class Restorer:
         """The backup's recovery key secret, if this restore wrote it."""
 
     def select(self, records: list[Record]) -> list[BackupEntry]:
-        """Return the selected secrets among `records`, and remember that the backup has them."""
+        """Return the selected secrets among `records`, and remember that the backup has them.
+
+        Raises Rejected if one of them needs `replace`. `safe` verifies the whole backup first, so nothing has changed.
+        """
         made_ms = self._reader.made_ms
         part = self._plan.part
         candidates = [prepare_entry(record, made_ms) for record in records if part.has(record.name)]
         entries = [saved for saved in candidates if saved is not None]
+        if not self._plan.replace:
+            for saved in entries:
+                self._comparison.check_generated_values(saved)
         self._in_backup.update(saved.name for saved in entries)
         return entries
 
@@ -232,7 +238,7 @@ class Restorer:
             return False
         return self._comparison.is_standby(existing)
 
-    async def finish(self) -> None:
+    async def finish(self, *, skips_plan: bool) -> None:
         """Delete the secrets that the backup lacks, if requested.
 
         After a restore of everything, also restore the quotas and inherit from the backup's store.
@@ -242,7 +248,8 @@ class Restorer:
         after = ""
         part = self._plan.part
         known = set(self._in_backup)
-        while self._plan.replace and (page := self._store.list(after=after, limit=MAX_CONCURRENT_COMMANDS)):
+        removes_surplus = self._plan.replace and not skips_plan
+        while removes_surplus and (page := self._store.list(after=after, limit=MAX_CONCURRENT_COMMANDS)):
             surplus = [(record.name, None) for record in page if part.has(record.name) and record.name not in known]
             for step in (await self._restore_each(surplus)).values():
                 self._tally.add(step, in_backup=False)

@@ -4,6 +4,8 @@
 was created again, usually from Git, in a store that replaces a lost one.
 """
 
+import functools
+
 from raftsafe.model.api.answers_changes import describe_brought_back
 from raftsafe.model.errors import Rejected
 from raftsafe.node.api.admin_api import AdminApi
@@ -62,6 +64,32 @@ class Comparison:
         store = self._reader.header.store
         return store != keys.store and not keys.inherits(store)
 
+    @functools.cached_property
+    def _predates_backup(self) -> bool:
+        """Whether this store had secrets before the backup was taken, unlike one that was created after a loss.
+
+        A restored secret keeps its creation time, so that counts only for a provisional one, which is never restored.
+        """
+        records = self._store.changed_after(0)
+        written = (record.created_ms if record.provisional else record.updated_ms for record in records)
+        return any(written_ms < self._reader.made_ms for written_ms in written)
+
+    def check_generated_values(self, saved: BackupEntry) -> None:
+        """Raise Rejected if a restore without `replace` would take generated values from a store that ran beside this.
+
+        That may be an unrelated store, and then data here may be encrypted with them. Or this is its standby, and needs
+        the backup's. Only the user knows. An unrelated backup that is older than this store passes for a lost store's.
+        """
+        existing = self._store.get(saved.name)
+        is_provisional = existing is not None and existing.provisional and not existing.deleted
+        if is_provisional and self.is_from_lost_store() and self._predates_backup:
+            raise Rejected(
+                f"the backup is from another store that ran at the same time as this one, and both have {saved.name}, "
+                "whose generated values may be in use here",
+                code="conflict",
+                hint="select other secrets with --secret or --namespace; to take the backup's values, add --replace",
+            )
+
     def is_standby(self, existing: Record) -> bool:
         """Return whether the backup is from another store, and no applier has confirmed the secret in this one.
 
@@ -79,15 +107,15 @@ class Comparison:
         name.
 
         That is possible only until the first complete restore from a lost store. It is assumed if an apply generated
-        the secret's values (they are *provisional*), if it was created after the backup, or if both secrets share a
-        value. An earlier creation time rules nothing out, because a standby store is filled before the backup is taken.
-        The test for a later one finds a secret whose value has changed in Git since the backup.
+        the secret's values (they are *provisional*), if it and its store were created after the backup, or if both
+        secrets share a value. An earlier creation time rules nothing out, because a standby store is filled before the
+        backup is taken. The test for a later one finds a secret whose value has changed in Git since the backup.
         """
         if not self.is_from_lost_store():
             return False
         return (
             existing.provisional
-            or existing.created_ms >= self._reader.made_ms
+            or (existing.created_ms >= self._reader.made_ms and not self._predates_backup)
             or self._shares_value(saved.saved, existing)
         )
 

@@ -6,4 +6,6 @@ or apply `--keep`.
 
 The store records the newest verified backup in the secret `raftsafe/proven-backup`. A store at its limit cannot create
 this record, and the scheduled job then keeps the backup and warns.
+
+A cluster backup is no substitute, because it copies the nodes' volumes at different moments.
 """

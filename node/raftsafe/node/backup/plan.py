@@ -6,10 +6,10 @@ created again, usually from Git, in a store that replaces a lost one.
 A trial version from a backup is restored as *held back*: it is marked SUPERSEDED, and no pod gets it.
 
 Until one restore from another store is complete, a secret also counts as recreated if an apply generated its values, if
-its current value in one store is among its versions in the other, or if it was created after the backup. For any other
-secret, the restore only lists the grants that it has in the backup. Running it again changes nothing. If no applier has
-confirmed a secret in a standby, the database still has the other store's values, so `replace` releases those without
-waiting.
+its current value in one store is among its versions in the other, or if it and its store were created after the backup.
+For any other secret, the restore only lists the grants that it has in the backup. Running it again changes nothing. If
+no applier has confirmed a secret in a standby, the database still has the other store's values, so `replace` releases
+those without waiting.
 """
 
 import dataclasses

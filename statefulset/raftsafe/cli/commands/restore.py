@@ -70,9 +70,9 @@ def restore(
 ) -> None:
     """Restore every secret of a backup that the store does not have, with its grants and validity window.
 
-    The first restore of another store's backup, even an unrelated one, also replaces values that `safe apply` or a
-    SafeSecret generated, and adds the backup's grants to recreated secrets. Read the dry run first. Other existing
-    secrets are unchanged. Pods of a lost store take the backup's values, and lose the secrets that this store lacks.
+    In a store that is newer than the backup, the first restore also replaces values that `safe apply` or a SafeSecret
+    generated, and adds the backup's grants to recreated secrets. Other existing secrets are unchanged. Pods of a lost
+    store take the backup's values, and lose the secrets that this store lacks.
 
     Nothing is deleted from the store. --replace makes the store match the backup, and asks before it replaces or
     deletes anything. --secret and --namespace, both repeatable, select a part. A secret that was deleted since the

@@ -1,5 +1,6 @@
-"""Restores of generated secrets: into a standby store, and while a canary or a rotation is in progress."""
+"""Restores of generated secrets: into a store that Git has filled, and while a canary or a rotation is in progress."""
 
+import asyncio
 import base64
 
 import pytest
@@ -69,20 +70,28 @@ async def backup(store):
     return (await transfer(store, "GET", "/v1/backup"))[1]
 
 
+async def backup_before(store, newer):
+    """Return a backup of `store`, and let the secret in `newer` look as if Git had recreated it afterwards."""
+    data = await backup(store)
+    if newer.node.store.get(NAME):
+        now_ms = newer.node.clock.wall_ms()
+        stored(newer, NAME, created_ms=now_ms, updated_ms=now_ms)
+    return data
+
+
 def notes(answer):
     return " ".join(note["note"] for note in answer["notes"])
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("mode", ["empty", "standby", "replace"])
+@pytest.mark.parametrize("mode", ["empty", "recreated", "replace"])
 @pytest.mark.parametrize("state", ROTATION_STATES)
 async def test_restore_of_an_old_backup_keeps_fields_and_step_and_restarts_the_timers(api, other, state, mode):
     if mode != "empty":
         await apply(other, fields=USER, **RECIPE)
-        stored(other, NAME, created_ms=1)
     await enter(api, state)
     edit_rotations(api, rotated_ms=api.node.clock.wall_ms() - 90 * DAY_MS)
-    (saved, saved_fields), data = settled(api), await backup(api)
+    (saved, saved_fields), data = settled(api), await (backup(api) if mode == "replace" else backup_before(api, other))
     query, began_ms = {"replace": "true"} if mode == "replace" else {}, other.node.clock.wall_ms()
     planned, done = await restored(other, data, dry_run="true", **query), await restored(other, data, **query)
 
@@ -109,31 +118,30 @@ async def test_restore_restarts_the_period_only_if_a_rotation_is_nearly_due(api,
     assert (other.node.store.get(NAME).rotation.rotated_ms != rotated_ms) == restarts == bool(answer["notes"])
 
 
-@pytest.mark.parametrize("query", [{}, {"replace": "true"}], ids=["standby", "replace"])
+@pytest.mark.parametrize("query", [{}, {"replace": "true"}], ids=["recreated", "replace"])
 @pytest.mark.parametrize("state", [state for state in ROTATION_STATES if state != "idle"])
 async def test_restore_cancels_the_change_in_progress_and_says_so(api, other, state, query):
     await enter(other, state)
     edit_rotations(other, provisional=True)  # as if the schedule had taken the steps
     await enter(api, "idle")
-    answer = await restored(other, await backup(api), **query)
+    answer = await restored(other, await backup_before(api, other), **query)
     record = other.node.store.get(NAME)
     assert other.node.value(NAME) == api.node.value(NAME) and "the restore cancels" in notes(answer)
     assert (record.trying, record.rotation.step, record.attributes.rotate_every) == (None, "", "30d")
 
 
-async def test_standby_without_overlap_takes_only_the_current_value_of_a_step(api, other):
+async def test_recreated_secret_without_overlap_takes_only_the_current_value_of_a_step(api, other):
     await apply(other, generate=RECIPE["generate"])
     await enter(api, "next")
-    answer = await restored(other, await backup(api))
+    answer = await restored(other, await backup_before(api, other))
     assert other.node.value(NAME) == {"key": row(api)[1]} and not answer["notes"]
 
 
-async def test_standby_gets_generated_values_grants_and_window_once(api, other):
+async def test_recreated_secret_gets_generated_values_grants_and_window_once(api, other):
     await apply(other, fields=OTHER, **RECIPE)
-    stored(other, NAME, created_ms=1)
     expires_ms = api.node.clock.wall_ms() + DAY_MS
     await apply(api, fields=USER, grants=["shop/web"], expires_ms=expires_ms, **RECIPE)
-    data = await backup(api)
+    data = await backup_before(api, other)
     assert (await restored(other, data))["replaced_names"] == [NAME]
     record, index = other.node.store.get(NAME), other.node.store.index
     assert other.node.value(NAME) == api.node.value(NAME) | {"user": b"other"}
@@ -192,7 +200,7 @@ async def test_every_restore_of_another_stores_backup_names_what_both_would_chan
     await apply(api, **unscheduled | there)
     if here is not None:
         await apply(other, **unscheduled | here)
-    data = await backup(api)
+    data = await backup_before(api, other)
     names = {"scheduled_names": [NAME] * scheduled, "applied_names": [NAME] * applied}
     expected = {"scheduled": scheduled, "applied": applied, **names} if there else None
     for attempt in ({"dry_run": "true"}, {}, {}):
@@ -203,4 +211,57 @@ async def test_every_restore_of_another_stores_backup_names_what_both_would_chan
 async def test_a_restore_names_a_schedule_that_only_this_store_has(api, other):
     await apply(api, generate=RECIPE["generate"])
     await apply(other, **RECIPE)
-    assert (await restored(other, await backup(api)))["shared"]["scheduled_names"] == [NAME]
+    assert (await restored(other, await backup_before(api, other)))["shared"]["scheduled_names"] == [NAME]
+
+
+async def later_backup(store):
+    """Return a backup whose time is after that of every write so far."""
+    await asyncio.sleep(0.002)
+    return await backup(store)
+
+
+@pytest.mark.parametrize("query", ["", "dry_run=true", "verify_only=true", f"only={NAME}"])
+@pytest.mark.parametrize("is_newer_than_backup", [False, True])
+async def test_backup_of_a_store_that_ran_beside_this_one_replaces_no_generated_value(
+    api, other, query, is_newer_than_backup
+):
+    await apply(api, **RECIPE)
+    await (other.put("payments/older", b"value") if is_newer_than_backup else apply(other, **RECIPE))
+    data = await later_backup(api)
+    await apply(other, **RECIPE)
+    index = other.node.store.index
+    status, answer = await transfer(other, "POST", f"/v1/backup/restore?{query}", data)
+    assert (status, other.node.store.index) == (409, index)
+    assert NAME.encode() in answer and b"--replace" in answer
+
+
+async def test_backup_of_a_store_that_ran_beside_this_one_restores_what_the_user_asks_for(api, other):
+    await apply(api, **RECIPE)
+    await api.put("payments/missing", b"value")
+    await apply(other, **RECIPE)
+    data = await later_backup(api)
+    own = other.node.value(NAME)
+    assert (await restored(other, data, only="payments/missing"))["restored"] == 1
+    await restored(other, data, replace="true", verify_only="true")
+    assert other.node.value(NAME) == own
+    await restored(other, data, replace="true")
+    assert other.node.value(NAME) == api.node.value(NAME)
+
+
+async def test_backup_of_a_store_that_ran_beside_this_one_grants_no_other_value(api, other):
+    await api.put(NAME, b"staging", grants=["shop/web"])
+    await other.put("payments/older", b"value")
+    data = await later_backup(api)
+    await apply(other, **encoded(b"production"))
+    assert (await restored(other, data))["kept_names"] == [NAME]
+    assert other.node.store.get(NAME).grants == ()
+
+
+async def test_earlier_restore_does_not_make_a_new_store_look_older_than_the_backup(api, other):
+    await apply(api, **RECIPE)
+    await api.put("payments/urgent", b"value")
+    data = await later_backup(api)
+    await apply(other, **RECIPE)
+    await restored(other, data, only="payments/urgent")
+    assert (await restored(other, data))["replaced_names"] == [NAME]
+    assert other.node.value(NAME) == api.node.value(NAME)
