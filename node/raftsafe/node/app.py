@@ -120,9 +120,7 @@ class App:
         )
         self.delivery = self._create_delivery_server()
         self._members = Members(self.raft, self.store, self.hub, self.delivery, clock, settings.name)
-        self._logins = LoginWatch(
-            self.store, self._decryptor, Census(self.tokens.kube_api, settings.namespace, clock, keeps_lists=False)
-        )
+        self._logins = LoginWatch(self.store, self._decryptor)
         services = self._create_admin_services()
         self.admin = AdminServer(services)
         self._expiries = services.expiries

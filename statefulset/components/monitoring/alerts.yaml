@@ -200,7 +200,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: The rotation of {{ $value }} secrets in the store in {{ $labels.namespace }} may end logins that are still in use.
-            remedy: Set raftsafe.io/notify on the pods that use the login. If a field contains a connection URL, build that URL in the pod instead. safe doctor names the pods and fields.
+            remedy: If a field contains a connection URL, build that URL in the pod instead. safe doctor names the fields.
         - alert: RaftsafeApplierFailing
           expr: sum by (namespace) (raftsafe_appliers_failing) > 0
           for: 2m

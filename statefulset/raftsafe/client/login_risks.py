@@ -6,16 +6,12 @@ from typing import TYPE_CHECKING, Final
 
 from raftsafe.client.appliers import MAX_PAGES
 from raftsafe.model.api import queries
-from raftsafe.model.api.answers import HIDDEN, LoginRisks
+from raftsafe.model.api.answers import LoginRisks
 from raftsafe.model.rotation_warnings import Conflict
 
 if TYPE_CHECKING:
     from raftsafe.client.http import Client
 
-POD_REMEDY: Final = (
-    "set `raftsafe.io/notify` in the pod template to restart, a signal or an HTTP request, or to none if the "
-    "application rereads its files"
-)
 _FIELD_REMEDY: Final = "build the text in the pod with `raftsafe.io/render` or in the application, and remove the field"
 _MAX_NAMED: Final = 5
 
@@ -27,13 +23,11 @@ def list_risks(client: Client, namespace: str = "") -> dict[str, LoginRisks]:
     return {secret.name: secret.risks for page in pages for secret in page.data.secrets if secret.risks}
 
 
-def describe(name: str, risks: LoginRisks, namespace: str = "") -> Iterator[Conflict]:
-    """Describe the risks of a secret. With `namespace`, pods of other namespaces are not named."""
-    ends = f"a rotation of {name} ends the login"
-    if risks.pods:
-        yield Conflict(f"{ends} of pods that are not known to reload it: {_name_pods(risks, namespace)}", POD_REMEDY)
+def describe(name: str, risks: LoginRisks) -> Iterator[Conflict]:
+    """Describe the risks of a secret."""
     if risks.fields:
-        yield Conflict(f"{ends} in fields that contain its password: {_few(risks.fields)}", _FIELD_REMEDY)
+        problem = f"a rotation of {name} ends the login in fields that contain its password: {_few(risks.fields)}"
+        yield Conflict(problem, _FIELD_REMEDY)
     if suspected := [field for field in risks.suspected_fields if field not in (risks.fields or ())]:
         yield _describe_suspected(name, _few(suspected), is_compared=risks.fields is not None)
 
@@ -48,13 +42,7 @@ def _describe_suspected(name: str, fields: str, *, is_compared: bool) -> Conflic
     return Conflict(problem, f"if it is the same, {_FIELD_REMEDY}; {otherwise}")
 
 
-def _name_pods(risks: LoginRisks, namespace: str) -> str:
-    visible = [pod for pod in risks.pods if not pod.startswith(f"{HIDDEN}/")]
-    named = [pod for pod in visible if namespace in ("", pod.partition("/")[0])]
-    return _few(named, risks.pod_count) if named else f"{risks.pod_count} in other namespaces"
-
-
-def _few(names: Sequence[str], total: int = 0) -> str:
+def _few(names: Sequence[str]) -> str:
     shown = names[:_MAX_NAMED]
-    more = (total or len(names)) - len(shown)
+    more = len(names) - len(shown)
     return ", ".join(shown) + (f" and {more} more" if more else "")

@@ -48,6 +48,10 @@ class WithApplier(Cluster):
         super().__init__(Options(port=0, private=True, restart=False, workloads=1))
         self._verify = f"http GET http://127.0.0.1:{database.server.server_port}/ within=1 delay=0"
 
+    def add_workload(self, name, *, settings=None, **options):
+        """The test reads each application's files again, as `notify: none` declares."""
+        return super().add_workload(name, settings={"SAFE_NOTIFY": "none", **(settings or {})}, **options)
+
     def start_applier(self) -> None:
         self.add_workload("applier", settings={"SAFE_VERIFY": self._verify})
 

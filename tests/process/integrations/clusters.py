@@ -153,9 +153,8 @@ class Cluster(Store):
         for name, deployment in self._names("/apis/apps/v1", "deployments").items():
             is_wanted = deployment["spec"]["replicas"] > 0
             if is_wanted and name not in self.workloads:
-                self._start_pod(
-                    name, {"SAFE_SECRETS": f"{NAMESPACE}/ledger", "SAFE_VERIFY": verify} if name == APPLIER else {}
-                )
+                applier = {"SAFE_SECRETS": f"{NAMESPACE}/ledger", "SAFE_VERIFY": verify}
+                self._start_pod(name, applier if name == APPLIER else {"SAFE_NOTIFY": "none"})
             elif not is_wanted and name in self.workloads:
                 self.end_workload(name)
                 self.plane.http.delete(f"/api/v1/namespaces/{NAMESPACE}/pods/{name}?gracePeriodSeconds=0")

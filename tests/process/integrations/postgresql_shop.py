@@ -48,6 +48,8 @@ class Shop(Cluster):
         self.run("apply", "-f", "-", stdin=yaml.safe_dump(declared).encode())
 
     def start_pod(self, name, **settings):
+        if name != "applier":
+            settings.setdefault("SAFE_NOTIFY", "none")  # the tests read an application's files for each login
         self._sidecar_settings = settings
         workload = self.add_workload(name)
         (sidecar,) = self.issuer.api.pods[name]["spec"]["initContainers"]

@@ -3,7 +3,6 @@
 import json
 import random
 from pathlib import Path
-from types import SimpleNamespace
 from urllib.parse import quote, quote_plus
 
 import pytest
@@ -14,7 +13,6 @@ from raftsafe.control.controller.store import Store
 from raftsafe.kube.api import Api
 from raftsafe.kube.endpoint import in_cluster
 from raftsafe.node.api.metrics import Metrics
-from raftsafe.node.kube.census import Census
 from raftsafe.node.rotations.login_risks import embedding_fields, suspected_fields
 from raftsafe.node.rotations.login_watch import LoginWatch
 
@@ -32,8 +30,7 @@ ROTATION = ("--generate", "password=[a-z]{32}", "--overlap", "1h", "--applier", 
 @pytest.fixture
 def cluster(server, kubernetes):
     services = server.node.services
-    census = Census(kubernetes, "", SimpleNamespace(now=lambda: 0.0), keeps_lists=False)
-    vars(services)["logins"] = LoginWatch(services.store, services.decryptor, census)
+    vars(services)["logins"] = LoginWatch(services.store, services.decryptor)
     return kubernetes
 
 
@@ -58,34 +55,17 @@ def alerts(server):
     return b"raftsafe_logins_at_risk 1.0" in Metrics(server.node.services).text()
 
 
-def test_commands_name_the_pod_and_the_field(safe, cluster):
-    cluster.add(notify="")
+def test_commands_name_the_field(safe, cluster):
     said = [set_up(safe, url=URL), safe("doctor", "--json").text]
     for text in (*said, safe("rotate", NAME, "--now").error):
-        assert "not known to reload it: payments/web-0" in text and "contain its password: url" in text
+        assert "contain its password: url" in text
         assert "2019" not in text
 
 
-def test_only_the_pod_that_is_not_known_to_reload_is_named(safe, server, cluster):
-    for notify in ("none", "http", "signal", "restart"):
-        cluster.add(notify=notify)
-    cluster.add(notify="none", verify=True)
-    for pod in ({"kind": "Job"}, {"kind": "Job", "name": "report-29000000"}, {"mode": "init"}, {"verify": True}):
-        cluster.add(notify="", **pod)
-    cluster.lists["pods"][-1]["spec"]["serviceAccountName"] = "applier"
-    safe("grant", NAME, "payments/applier")
-    assert "a rotation of" not in set_up(safe) and not alerts(server)
-    cluster.add("forgotten", notify="")
-    assert "reload it: payments/forgotten-9;" in safe("patch", NAME, "--rotate-every", "30d").error and alerts(server)
-    cluster.status = 500
-    assert safe("patch", NAME, "--rotate-every", "30d").code == 0 and alerts(server)
+def test_alert_fires_while_a_field_contains_the_password_of_an_applier(safe, server, cluster):
+    set_up(safe, url=URL)
+    assert alerts(server)
     assert "a rotation of" not in safe("patch", NAME, "--applier", "never").error and not alerts(server)
-
-
-def test_health_check_does_not_show_that_a_pod_reloads(safe, server, cluster):
-    """It also passes with the old login, until the overlap ends."""
-    cluster.add(notify="", verify=True)
-    assert "not known to reload it: payments/web-0" in set_up(safe) and alerts(server)
 
 
 def test_user_name_and_other_logins_are_no_risk(safe, cluster):
@@ -105,14 +85,6 @@ def test_editor_cannot_tell_a_right_guess_from_a_wrong_one(safe, server, cluster
     assert "may end the login" in said and "ends the login" not in said
 
 
-def test_pods_of_other_namespaces_are_hidden(safe, server, cluster):
-    set_up(safe)
-    cluster.add(notify="", namespace="bank", secrets=NAME)
-    server.node.authorizer.rights[ADMIN] = {("*", "safesecrets", "payments", "*")}
-    said = safe("rotate", NAME, "--now").error
-    assert "1 in other namespaces" in said and "bank" not in said
-
-
 def test_any_encoded_password_is_found(safe, server, cluster):
     set_up(safe, url=URL)
     record, dice = server.node.store.get(NAME), random.Random(1)
@@ -124,12 +96,8 @@ def test_any_encoded_password_is_found(safe, server, cluster):
         assert embedding_fields(record, values) == suspected_fields(record, values) == ("url",), url
 
 
-def test_events_name_the_pod_and_the_field(safe, server, cluster, api, tls, tmp_path):
-    cluster.add(notify="")
-    cluster.add(notify="", namespace="bank", secrets=NAME)
+def test_events_name_the_field(safe, server, cluster, api, tls, tmp_path):
     set_up(safe, url=URL, guess=PASSWORD)
-    metadata = {"namespace": "payments", "name": "web-0", "labels": {"raftsafe.io/injected": "true"}}
-    api.cluster.put("", "pods", {"metadata": metadata, "spec": {}})
     (tmp_path / "token").write_text("good-token")
     with (
         tls.ca.cert_pem.tempfile() as ca,
@@ -139,6 +107,5 @@ def test_events_name_the_pod_and_the_field(safe, server, cluster, api, tls, tmp_
         PodEvents(control, store, "raftsafe", {"payments"}).logins_at_risk()
     events = [event for event in api.cluster.list("", "events", "payments") if event["reason"] == "LoginsAtRisk"]
     said = {event["involvedObject"]["kind"]: event["message"] for event in events}
-    assert f"not known to reload {NAME}" in said["Pod"]
-    assert "payments/web-0 and 1 more" in said["SafeSecret"] and "password: url;" in said["SafeSecret"]
+    assert "password: url;" in said["SafeSecret"]
     assert "guess" not in said["SafeSecret"]

@@ -215,6 +215,7 @@ HOLDUPS: Final = {
     "not_notified": "has not completed its notification or health check",
     "unhealthy": "is unhealthy",
     "needs_restart": "reads it only at startup, and has not been restarted yet",
+    "no_notify": "may still use the old login (set raftsafe.io/notify to restart, or to none if it rereads its files)",
 }
 """Why a step of a rotation waits for a pod."""
 
@@ -391,8 +392,6 @@ class Expiry(Answer, frozen=True, kw_only=True):
 class LoginRisks(Answer, frozen=True, kw_only=True):
     """The logins that a rotation will break."""
 
-    pods: Annotated[tuple[str, ...], doc("The first pods that are not known to reload, as namespace/name.")] = ()
-    pod_count: int = 0
     fields: Annotated[tuple[str, ...] | None, doc("They contain a rotating password; null if you may not know.")] = None
     suspected_fields: Annotated[tuple[str, ...], doc("They have a password of the same length, as in a URL.")] = ()
     error: Annotated[str, doc("Why the check is incomplete; empty if it is complete.")] = ""

@@ -143,7 +143,7 @@ class Logins(Protocol):
 
     at_risk: set[str]
 
-    async def find(self, records: Sequence[Record], seconds: float, *, compares: bool) -> dict[str, LoginRisks]: ...
+    async def find(self, records: Sequence[Record], *, compares: bool) -> dict[str, LoginRisks]: ...
 
 
 @dataclasses.dataclass(frozen=True)

@@ -1,10 +1,7 @@
 """Decides which logins a rotation will break, although it completes. Pure.
 
-An applier ends the old login once every pod has the new files. That locks out an application that does not read them
-again, and one that takes its password from another field, such as a connection URL.
-
-Jobs and the applier need no `notify`. `verify` does not show that a pod reloads, because it also passes with the old
-login during the overlap. A workload is checked once it has a pod, and a percent-encoded password is found too.
+An applier ends the old login once every pod uses the new version. That locks out an application that takes its password
+from another field, such as a connection URL. A percent-encoded password is found too.
 """
 
 import re
@@ -13,8 +10,6 @@ from typing import Final
 from urllib.parse import unquote_to_bytes
 
 from raftsafe.model.attributes import NEXT_SUFFIX, PREVIOUS_SUFFIX
-from raftsafe.model.kube import pods
-from raftsafe.node.kube.census import Pod
 from raftsafe.node.store.records import Record
 
 _MIN_DISTINCTIVE_BYTES: Final = 8
@@ -31,19 +26,6 @@ _PASSWORD_PLACES: Final = (
 def ends_logins(record: Record) -> bool:
     """Return whether a rotation of the secret ends a login."""
     return bool(record.attributes.applier and record.attributes.generate) and not record.deleted
-
-
-def pods_at_risk(record: Record, users: Iterable[Pod]) -> list[str]:
-    """Return the pods that a rotation does not wait for, and that are not known to reload, as namespace/name."""
-    return sorted(pod.full_name for pod in users if _is_at_risk(record, pod))
-
-
-def _is_at_risk(record: Record, pod: Pod) -> bool:
-    """A health check does not count, because it also passes with the old login during the overlap."""
-    if pod.rereads or pod.account == record.attributes.applier or (pod.status is not None and pod.status.leaving):
-        return False
-    is_pinned = pod.restarts or record.name in pod.variables or pods.mode_for(pod.sidecars, record.name) == "init"
-    return pod.notify_kind == "none" and not (is_pinned or pod.is_job)
 
 
 def embedding_fields(

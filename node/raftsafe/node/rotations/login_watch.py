@@ -1,32 +1,26 @@
-"""Gathers the pods and the values from which login_risks.py decides. The result is only shown, and never stored."""
+"""Gathers the values from which login_risks.py decides. The result is only shown, and never stored."""
 
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from msgspec.structs import replace
-
 from raftsafe.model.api.answers import LoginRisks
 from raftsafe.node.crypto.decryptor import Decryptor
 from raftsafe.node.crypto.primitives import NotAuthentic
-from raftsafe.node.kube.census import Census
-from raftsafe.node.kube.kube_api import ApiUnavailable
 from raftsafe.node.rotations import login_risks
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
 
 _REFRESH_SECONDS: Final = 300.0
-_MAX_NAMED_PODS: Final = 50
 
 
 class LoginWatch:
     """Finds the logins that rotations will break: for a request, and periodically for the leader's metric."""
 
-    def __init__(self, store: Store, decryptor: Decryptor, census: Census) -> None:
+    def __init__(self, store: Store, decryptor: Decryptor) -> None:
         self._store = store
         self._decryptor = decryptor
-        self._census = census
         self._examining = asyncio.Lock()
         """Lets other tasks run between any two secrets."""
         self.at_risk: set[str] = set()
@@ -43,44 +37,31 @@ class LoginWatch:
 
     async def refresh(self) -> None:
         """Update `at_risk`. A secret that cannot be checked keeps its last result."""
-        found = await self.find(self._store.with_applier(), _REFRESH_SECONDS)
+        found = await self.find(self._store.with_applier())
         self.at_risk = {
-            name
-            for name, risks in found.items()
-            if risks.pods or risks.suspected_fields or (risks.error and name in self.at_risk)
+            name for name, risks in found.items() if risks.suspected_fields or (risks.error and name in self.at_risk)
         }
 
-    async def find(self, records: Sequence[Record], seconds: float, *, compares: bool = False) -> dict[str, LoginRisks]:
+    async def find(self, records: Sequence[Record], *, compares: bool = False) -> dict[str, LoginRisks]:
         """Return the risks of each secret whose rotation ends logins. `compares` is for callers who may read values."""
         rotating = list(filter(login_risks.ends_logins, records))
-        found = await asyncio.gather(*(self._find_one(record, seconds, compares) for record in rotating))
+        found = await asyncio.gather(*(self._find_one(record, compares) for record in rotating))
         return {record.name: risks for record, risks in zip(rotating, found, strict=True)}
 
-    async def _find_one(self, record: Record, seconds: float, compares: bool) -> LoginRisks:
-        risks = await self._find_pods(record, seconds)
+    async def _find_one(self, record: Record, compares: bool) -> LoginRisks:
         async with self._examining:
             await asyncio.sleep(0)
             try:
                 values = self._decryptor.open_value(record.name, record.generation, record.write_id, record.sealed)
             except NotAuthentic:
-                return replace(risks, error="its value cannot be decrypted")
+                return LoginRisks(error="its value cannot be decrypted")
             suspected = login_risks.suspected_fields(record, values)
             older = self._open_history(record) if suspected else ()
             fields = login_risks.embedding_fields(record, values, older) if compares else None
-            return replace(risks, fields=fields, suspected_fields=suspected)
+            return LoginRisks(fields=fields, suspected_fields=suspected)
 
     def _open_history(self, record: Record) -> Iterator[Mapping[str, bytes]]:
         """Yield the values of the older versions that can be decrypted."""
         for old in record.history:
             with contextlib.suppress(NotAuthentic):
                 yield self._decryptor.open_value(record.name, old.generation, old.write_id, old.sealed)
-
-    async def _find_pods(self, record: Record, seconds: float) -> LoginRisks:
-        try:
-            async with asyncio.timeout(seconds):
-                pods = login_risks.pods_at_risk(record, await self._census.of(record, with_unscheduled=True))
-        except ApiUnavailable as error:
-            return LoginRisks(error=f"the API server does not list the pods: {error.reason}")
-        except TimeoutError:
-            return LoginRisks(error="the API server did not list the pods in time")
-        return LoginRisks(pods=tuple(pods[:_MAX_NAMED_PODS]), pod_count=len(pods))

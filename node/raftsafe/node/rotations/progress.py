@@ -12,8 +12,9 @@ not reported the removal. A pod with variables or a subPath mount holds up each 
 only PREVIOUS if it takes only the current one. With `notify: restart`, subPathExpr or an optional Secret, every file of
 that volume counts.
 
-A pod with `mode: init` must be recreated twice, during NEXT and during PREVIOUS. Overlap does not protect a value that
-a user writes without an applier, nor a pod that starts beside a node without a quorum.
+A pod with `mode: init` must be recreated twice, during NEXT and during PREVIOUS. So must a pod without `notify` if the
+secret has an applier, because each step can lead to the end of an older login. Overlap does not protect a value that a
+user writes without an applier, nor a pod that starts beside a node without a quorum.
 """
 
 from collections.abc import Mapping, Sequence
@@ -40,6 +41,16 @@ class Waiting(NamedTuple):
     """The first few causes."""
     total: int
     """The number of causes. The step may be taken if it is 0."""
+
+
+def _may_keep_login(record: Record, pod: Pod) -> bool:
+    """Return whether an applier could lock the pod out, because nothing says that it reads its files again.
+
+    A health check does not say so, because it also passes with the old login during the overlap.
+    """
+    applier = record.attributes.applier
+    is_known_to_reload = pod.notify_kind != "none" or pod.rereads
+    return bool(applier) and pod.account != applier and not is_known_to_reload
 
 
 class StepProgress:
@@ -98,7 +109,7 @@ class StepProgress:
         """Return the pods in the census that are not known to use the version, as namespace/name -> reason.
 
         A pod whose sidecar has not confirmed the version is "disconnected". A pod that reads the secret only at
-        startup, and was created before the version existed, "needs_restart".
+        startup, and was created before the version existed, "needs_restart". If it only may do so, it has "no_notify".
         """
         holdups = {}
         # A restored version keeps the backup's timestamp, but its step begins at the time of the restore.
@@ -108,11 +119,14 @@ class StepProgress:
                 # It has reported that it started with the version.
                 continue
             is_init_only = pods.mode_for(pod.sidecars, record.name) == "init"
+            predates_version = pod.created_ms <= available_ms + MAX_CLOCK_SKEW_MS
             if not is_init_only and pod_digest(*pod.key) not in self._confirmed:
-                holdups[f"{pod.namespace}/{pod.name}"] = "disconnected"
+                holdups[pod.full_name] = "disconnected"
             # Confirmed files are not enough if the application has read the value as a variable.
-            elif (is_init_only or record.name in pod.variables) and pod.created_ms <= available_ms + MAX_CLOCK_SKEW_MS:
-                holdups[f"{pod.namespace}/{pod.name}"] = "needs_restart"
+            elif predates_version and (is_init_only or record.name in pod.variables):
+                holdups[pod.full_name] = "needs_restart"
+            elif predates_version and _may_keep_login(record, pod):
+                holdups[pod.full_name] = "no_notify"
         return holdups
 
     def wants_census(self, now: float) -> bool:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def warn_of_logins(client: Client, name: str) -> None:
-    """Name the pods, fields and workloads that a rotation locks out, if the secret has an applier."""
+    """Name the fields and workloads that a rotation locks out, if the secret has an applier."""
     try:
         secret = client.get(routes.GET_SECRET, name, queries.GetQuery(risks=True)).data
     except ClientError:  # the change has succeeded, and the user may be allowed only to write

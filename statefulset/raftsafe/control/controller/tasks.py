@@ -103,7 +103,7 @@ _EDITS_SECONDS: Final = 1.0
 _NEW_NAMESPACES_SECONDS: Final = 1.0
 """How long new namespaces are collected before they are recorded. Deleting one takes longer."""
 _LOGINS_RETRY_SECONDS: Final = 15.0
-"""The delay after a failed request for the logins at risk, which the store finds by listing pods."""
+"""The delay after a failed request for the logins at risk."""
 _SECRET_PATIENCE_SECONDS: Final = 5.0
 """How long other tasks may keep all SafeSecrets waiting. With a slow API server, some periodic task is always due."""
 PERIOD_SECONDS: Final = {

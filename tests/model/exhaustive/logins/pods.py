@@ -26,6 +26,7 @@ WEB, WORKER, JOB = "web", "worker", "job"
 """An application that reloads and is first in a canary, one that has variables, and one that starts and ends."""
 WORKER_ENV = f"{NAME}:user, {NAME}:password"
 WORKER_SETTINGS = Settings("run", "/files", secrets=(NAME,), render=tuple(parse_env(WORKER_ENV).values()))
+RELOADS = {"SAFE_NOTIFY": "http POST /", "SAFE_VERIFY": "http GET /"}
 SLOTS = ("", ".previous", ".next")
 Fields = Mapping[str, bytes]
 
@@ -84,7 +85,7 @@ class Pod:
         return first_pod(f"shop/{self.name}", uid=self.uid, account=f"shop/{self.account}", way=way, step=Step.WATCHED)
 
     def manifest(self) -> dict:
-        uses = {"SAFE_ENV": WORKER_ENV} if self.name == WORKER else {"SAFE_VERIFY": "http GET /"}
+        uses = {"SAFE_ENV": WORKER_ENV} if self.name == WORKER else RELOADS
         pod = reviews.pod("shop", self.account, self.name, "", {"SAFE_TARGET": "/files", "SAFE_SECRETS": NAME, **uses})
         pod["metadata"]["creationTimestamp"] = output.when(self.created_ms)
         return pod

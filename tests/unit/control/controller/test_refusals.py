@@ -116,7 +116,7 @@ def test_one_failed_request_does_not_delay_the_events_about_logins(api, store, m
     def login_risks():
         if failures and failure != "the Event":
             raise ClientError("no", code=failures.pop(), exit_code=UNAVAILABLE if failure == "unavailable" else REFUSED)
-        return {"shop/db": made(LoginRisks, pods=("shop/web",), pod_count=1)}
+        return {"shop/db": made(LoginRisks, suspected_fields=("url",))}
 
     def fail_once(verb, path, *more):
         if failures and verb == "POST" and failures.pop():

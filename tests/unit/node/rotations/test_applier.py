@@ -10,7 +10,7 @@ from raftsafe.node.store.rules import Action
 from raftsafe.node.writes.editor import Edited, Editor
 from raftsafe.node.writes.generated.steps import replace_now
 
-from .world import APPLIER, NAME, NODES, ApplierWorld
+from .world import APPLIER, NAME, NODES, REREADS, VERIFY, ApplierWorld, World
 
 
 @pytest.fixture
@@ -33,6 +33,55 @@ async def test_confirmation_of_the_applier_does_not_count_for_the_applications(w
     world.applier_reports()
     rotation = await world.run(passes=8)
     assert (world.record.version, rotation.step, rotation.waiting) == (3, "next", (("shop/web", "behind"),))
+
+
+async def run_rotation(world, settings, *, is_recreated=False, **report):
+    """Start a rotation, and let many overlaps pass in which the applier and the files of `web` get each version."""
+    if not world.record.rotation.step:
+        world.rotate()
+    for _ in range(8):
+        world.applier_reports()
+        world.reports("web", **report)
+        world.exists("web", settings=settings)
+        if is_recreated:
+            world.listed["web"]["metadata"]["creationTimestamp"] = "2100-01-01T00:00:00Z"
+        await world.run(seconds=1000)
+    return world.record.rotation
+
+
+@pytest.mark.parametrize(
+    ("settings", "report", "reason"),
+    [
+        ({"SAFE_ENV": "key"}, {"pinned": [NAME], "started": {NAME: 2}}, "needs_restart"),
+        ({}, {}, "no_notify"),
+        (VERIFY, {}, "no_notify"),
+    ],
+    ids=["variable", "file", "file and health check"],
+)
+async def test_login_stays_until_a_pod_without_notify_is_recreated(world, settings, report, reason):
+    rotation = await run_rotation(world, settings, **report)
+    assert (rotation.step, rotation.waiting) == ("next", (("shop/web", reason),))
+    assert not (await run_rotation(world, settings, is_recreated=True)).step
+
+
+async def test_pod_without_notify_that_started_before_the_new_login_keeps_the_old_one_valid(world):
+    world.rotate()
+    world.rotate()
+    rotation = await run_rotation(world, {})
+    assert (rotation.step, rotation.confirmed_ms, rotation.waiting) == ("previous", 0, (("shop/web", "no_notify"),))
+
+
+@pytest.mark.parametrize("settings", [REREADS, {"SAFE_NOTIFY": "signal HUP web"}])
+async def test_rotation_needs_no_restart_of_a_pod_that_reloads(world, settings):
+    assert not (await run_rotation(world, settings)).step
+
+
+async def test_rotation_without_an_applier_does_not_wait_for_a_pod_without_notify():
+    world = World()
+    world.start()
+    world.reports("web")
+    world.exists("web", settings={})
+    assert (await world.run()).step == "previous"
 
 
 def pending(world):

@@ -31,6 +31,7 @@ from raftsafe.sidecar.wire import messages as m
 NODES = ("safe-0", "safe-1", "safe-2")
 NAME = "shop/key"
 APPLIER = "shop/applier"
+REREADS = {"SAFE_NOTIFY": "none"}
 VERIFY = {"SAFE_VERIFY": "http GET http://127.0.0.1:8080/"}
 
 
@@ -92,8 +93,8 @@ class World:
         self.put(name, overlap="1h")
         self.do(next_step(self.keyring, self.keyring, self, self.origin(), self.store.get(name)).command)
 
-    def exists(self, pod, init=False):
-        self.listed[pod] = found = reviews.pod("shop", "web", pod, "one", {"SAFE_TARGET": "/files"})
+    def exists(self, pod, init=False, settings=REREADS):
+        self.listed[pod] = found = reviews.pod("shop", "web", pod, "one", {"SAFE_TARGET": "/files", **settings})
         found["metadata"]["creationTimestamp"] = "2020-01-01T00:00:00Z"
         found["spec"]["initContainers"][0]["restartPolicy"] = None if init else "Always"
 

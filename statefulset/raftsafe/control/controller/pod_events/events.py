@@ -67,7 +67,6 @@ class PodEvents:
         self._sidecars = EventSchedule()
         self._crashes = EventSchedule()
         self._waiting = EventSchedule()
-        self._pod_logins = EventSchedule()
         self._secret_logins = EventSchedule()
         self._crash_troubles = CrashTroubles(store, served)
 
@@ -153,7 +152,7 @@ class PodEvents:
             log.warning("cannot determine why pods crash: %s", error.message)
 
     def logins_at_risk(self) -> bool:
-        """Record Events on the pods whose login a rotation will break, and on the secrets of such logins.
+        """Record Events on the secrets with a login that a rotation will break.
 
         Return whether a request has failed that may succeed soon.
         """
@@ -162,12 +161,10 @@ class PodEvents:
         except ClientError as error:
             log.warning("cannot determine which logins are at risk: %s", error.message)
             return error.code != "forbidden"
-        pods = self._pods(labelSelector=INJECTED) if any(risks.pods for risks in found.values()) else ()
-        has_failed = self._write_due(self._pod_logins, login_troubles.of_pods(found, pods))
         served = {name: risks for name, risks in found.items() if name.partition("/")[0] in self._served}
         resources = self._api.items(SAFE_SECRETS_PATH, accept=NAMES_ONLY) if served else ()
         troubles = login_troubles.of_secrets(served, (resource["metadata"] for resource in resources))
-        return self._write_due(self._secret_logins, troubles, (reconcile.API_VERSION, reconcile.KIND)) or has_failed
+        return self._write_due(self._secret_logins, troubles, (reconcile.API_VERSION, reconcile.KIND))
 
     def _cannot_notify(self, receipts: Sequence[Sidecar]) -> Iterator[Trouble]:
         """Yield the troubles of pods whose application cannot be notified. This needs the pods' status, so they are

@@ -10,20 +10,11 @@ from raftsafe.control.controller.trouble import Metadata, Trouble
 from raftsafe.model.api.answers import LoginRisks
 
 
-def of_pods(found: Mapping[str, LoginRisks], pods: Iterable[Metadata]) -> Iterator[Trouble]:
-    """Yield a trouble for each pod that is not known to reload a login."""
-    secret_by_pod = {pod: name for name, risks in found.items() for pod in risks.pods}
-    for pod in pods:
-        if name := secret_by_pod.get(f"{pod['namespace']}/{pod['name']}"):
-            message = f"this pod is not known to reload {name}, whose rotation ends its login; {login_risks.POD_REMEDY}"
-            yield Trouble(pod["namespace"], pod["name"], pod.get("uid", ""), LOGINS_AT_RISK, message)
-
-
 def of_secrets(found: Mapping[str, LoginRisks], resources: Iterable[Metadata]) -> Iterator[Trouble]:
     """Yield a trouble for each secret with a login at risk, whether or not one of the SafeSecrets declares it."""
     uids = {f"{resource['namespace']}/{resource['name']}": resource.get("uid", "") for resource in resources}
     for name, risks in found.items():
         namespace, _, short_name = name.partition("/")
         public = replace(risks, fields=None)  # those who read Events may not compare values
-        if message := "; ".join(map(str, login_risks.describe(name, public, namespace))):
+        if message := "; ".join(map(str, login_risks.describe(name, public))):
             yield Trouble(namespace, short_name, uids.get(name, ""), LOGINS_AT_RISK, message)
