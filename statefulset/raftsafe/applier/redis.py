@@ -5,7 +5,8 @@ Redis fails to start with `Duplicate user found`. The definition must then stay 
 
 CONFIG REWRITE works only if Redis loads no modules, and its configuration file is on a persistent volume. The charts of
 Bitnami, CloudPirates, Valkey and DandyDeveloper write their users again at each start. Those of Valkey and CloudPirates
-keep the applier's users with `aclfile /data/users.acl`.
+keep the applier's users with `aclfile /data/users.acl`. So does groundhog2k's, with that line in `redisConfig` and a
+`storage.requestedSize`.
 """
 
 import contextlib
