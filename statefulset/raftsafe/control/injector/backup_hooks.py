@@ -10,7 +10,7 @@ import contextlib
 import itertools
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from raftsafe.control.injector import pods, variables
@@ -50,6 +50,11 @@ def changed_annotations(pod: Pod, options: Options) -> dict[str, str]:
 def with_launcher(annotations: Mapping[str, str]) -> Iterator[str]:
     """Yield the annotations whose command names the launcher, and so fails in a pod without it."""
     return (key for key in _VELERO | _K8UP if ENV_PROGRAM in annotations.get(key, ""))
+
+
+def lacks_variables(pod: Pod, options: Options, container: str, command: Sequence[object]) -> bool:
+    """Return whether a command that is executed in a container needs a launcher's prefix, and has none."""
+    return bool(_prefix(pod, options, container)) and not str(command[0]).endswith(f"/{ENV_PROGRAM}")
 
 
 def _prefix(pod: Pod, options: Options, name: str) -> list[str]:
