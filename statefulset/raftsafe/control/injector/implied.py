@@ -43,7 +43,7 @@ def _implies_restart(pod: Pod) -> bool:
 
 def _pins_replaced_secret(pod: Pod) -> bool:
     """Return whether a container gets a replaced Secret as variables or through a subPath, which are never updated."""
-    replaced = secret_names.listed(pod)
+    replaced = secret_names.listed(pod).union(secret_names.flagger_copies(pod, secret_names.referenced(pod)))
     by_name = pods.volumes_by_name(pod)
     replaced_volumes = {name for name, each in by_name.items() if replaced.intersection(volumes.secret_names(each))}
 

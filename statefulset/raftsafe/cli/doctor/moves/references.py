@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from raftsafe.cli.doctor.moves.objects import FieldPath, Object, dig
+from raftsafe.control.injector.replacement import secret_names
 from raftsafe.kube import secret_references
 from raftsafe.kube.secret_references import by_convention, in_pod
 from raftsafe.sidecar.wire import names
@@ -39,7 +40,7 @@ def find(source: Object) -> list[Reference]:
     if source.kind == "Role":
         found = _in_role(source.body)
     elif source.template_path is not None:
-        found = in_pod(source.template["spec"], (*source.template_path, "spec"))
+        found = _in_template(source.template, source.template_path)
         if source.nested_templates:
             found = itertools.chain(found, _beside_templates(source))
     else:
@@ -50,6 +51,13 @@ def find(source: Object) -> list[Reference]:
         each if "/" in each.secret else each._replace(secret=f"{source.namespace}/{each.secret}") for each in found
     )
     return [each for each in qualified if names.is_secret(each.secret)]
+
+
+def _in_template(template: dict[str, Any], path: FieldPath) -> Iterator[Reference]:
+    """A reference to Flagger's copy of a replaced Secret counts as one to that Secret, as in the webhook."""
+    found = list(in_pod(template["spec"], (*path, "spec")))
+    originals = secret_names.flagger_copies(template, {each.secret for each in found})
+    return (each._replace(secret=originals.get(each.secret, each.secret)) for each in found)
 
 
 def _beside_templates(source: Object) -> Iterator[Reference]:

@@ -5,7 +5,7 @@ Wave hashes them.
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Any
+from typing import Any, Final
 
 from raftsafe.cli.doctor.finding import Finding, Level
 from raftsafe.cli.doctor.moves import references
@@ -14,7 +14,11 @@ from raftsafe.cli.doctor.moves.objects import Object, dig, dig_list
 from raftsafe.cli.doctor.moves.prediction import REPLACE, Workload
 from raftsafe.cli.doctor.moves.references import Reference
 from raftsafe.cli.doctor.moves.scene import Scene
+from raftsafe.control.injector.replacement import secret_names
 from raftsafe.control.injector.restarters import WAVE
+from raftsafe.kube.secret_references import in_pod
+
+_MAKE_OPTIONAL: Final = "set `optional: true` on the references to it; until then, the Secret must exist"
 
 
 def still_reading(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
@@ -22,23 +26,13 @@ def still_reading(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Findi
     moved = {each.source.key: each for each in workloads if each.replaced and not each.unserved}
     for workload in moved.values():
         yield from _wave(scene, workload)
+        yield from _flagger(scene, workload)
     for reader in scene.objects.values():
         if reader.kind == "ScaledJob" and (workload := moved.get(reader.key)):
             yield from _keda(scene, reader, workload, dig(reader.body, "spec", "envSourceContainerName"))
         elif reader.kind == "ScaledObject" and (workload := moved.get(_target(reader, "scaleTargetRef"))):
             container = dig(reader.body, "spec", "scaleTargetRef", "envSourceContainerName")
             yield from _keda(scene, reader, workload, container)
-        elif reader.kind == "Canary" and (workload := moved.get(_target(reader, "targetRef"))):
-            for name in sorted(workload.replaced & workload.referenced):
-                what = f"{reader.at()}: Flagger gives the primary pods a copy of the Kubernetes Secret {name}"
-                yield about(
-                    reader,
-                    "references",
-                    "warn",
-                    what,
-                    f"turn its config tracking off, or keep it out of {REPLACE}",
-                    cause=f"Flagger copies {name}",
-                )
 
 
 def _wave(scene: Scene, workload: Workload) -> Iterator[Finding]:
@@ -46,8 +40,21 @@ def _wave(scene: Scene, workload: Workload) -> Iterator[Finding]:
     for secret in _required(workload) if source.annotations.get(WAVE) == "true" else ():
         name = secret.partition("/")[2]
         what = f"{source.at()}: Wave can keep the pods Pending without the Kubernetes Secret {name}"
-        remedy = "set `optional: true` on the references to it; until then, the Secret must exist"
-        yield about(source, "references", _level(scene, secret), what, remedy, cause=f"Wave needs {name}")
+        yield about(source, "references", _level(scene, secret), what, _MAKE_OPTIONAL, cause=f"Wave needs {name}")
+
+
+def _flagger(scene: Scene, workload: Workload) -> Iterator[Finding]:
+    """Only the references of the primary workload show whether Flagger's config tracking is on."""
+    source = workload.source
+    primary = scene.live_objects.get((source.kind, source.namespace, source.name + secret_names.FLAGGER_SUFFIX))
+    copied = {each.secret for each in in_pod(primary.template["spec"], ())} if primary else set()
+    for secret in _required(workload):
+        name = secret.partition("/")[2]
+        if name + secret_names.FLAGGER_SUFFIX in copied:
+            what = f"{source.at()}: Flagger promotes no release without the Kubernetes Secret {name}"
+            yield about(
+                source, "references", _level(scene, secret), what, _MAKE_OPTIONAL, cause=f"Flagger needs {name}"
+            )
 
 
 def _required(workload: Workload) -> list[str]:

@@ -21,6 +21,7 @@ from raftsafe.control.injector.replacement import (
     environment,
     file_mode,
     owner,
+    secret_names,
     stand_ins,
     unknown_fields,
     volumes,
@@ -48,6 +49,8 @@ def rewrite(pod: Pod, options: Options, namespace: str) -> Rewritten:
     draft = {**pod, "spec": pods.deep_copy(pod["spec"])}
     warnings = _restore(draft, earlier, options) if earlier else []
     replaced = {name: f"{namespace}/{name}" for name in options.replace_secrets}
+    copies = secret_names.flagger_copies(draft, secret_names.referenced(draft))
+    replaced |= {copy: f"{namespace}/{original}" for copy, original in copies.items()}
     found = volumes.find(draft, replaced, options)
     warnings += _kept_reference_warnings(draft, replaced)
     warnings += unknown_fields.warnings(draft, replaced, found)
@@ -68,7 +71,7 @@ def rewrite(pod: Pod, options: Options, namespace: str) -> Rewritten:
         return Rewritten(pod, options, warnings)
     _replace_volumes(draft, found, options)
     shared = set(options.shared_secrets if options.only_referenced else options.secrets)
-    private = tuple(secret for secret in replaced.values() if secret not in shared)
+    private = tuple(secret for secret in dict.fromkeys(replaced.values()) if secret not in shared)
     plan = Replacement(pods.FILES_PATH, private, found, containers)
     warnings += differences.warnings(pod, plan, options, namespace)
     warnings += file_mode.warnings(draft, containers, options)

@@ -1,9 +1,21 @@
-"""Finds the Secrets that a pod or a template refers to, and those that it asks to replace. Pure."""
+"""Finds the Secrets that a pod or a template refers to, and those that it asks to replace. Pure.
+
+Flagger gives its primary pods the annotations of the original template, but points their references to its own copies
+of the Secrets. Such a *copy* is replaced like its original.
+"""
+
+from collections.abc import Collection
+from typing import Final
 
 from raftsafe.control.injector import pods
 from raftsafe.control.injector.annotations import INJECT, PREFIX, REPLACE_SECRETS, list_items
 from raftsafe.control.injector.pods import Pod
 from raftsafe.control.injector.replacement import environment, volumes
+
+FLAGGER_SUFFIX: Final = "-primary"
+"""Ends the name of each object that Flagger copies."""
+_FLAGGER_ID: Final = "flagger-id"
+"""The annotation that Flagger adds to the template of its primary pods."""
 
 
 def inject_setting(pod: Pod) -> str | None:
@@ -24,6 +36,16 @@ def referenced(pod: Pod) -> set[str]:
     names = {name for container in pods.containers(pod) for name in environment.secret_names(container)}
     names.update(name for volume in pod["spec"].get("volumes") or () for name in volumes.secret_names(volume))
     return names
+
+
+def flagger_copies(pod: Pod, referenced_names: Collection[str]) -> dict[str, str]:
+    """Return, for each referenced Secret that is Flagger's copy of a listed one, the name of its original."""
+    if _FLAGGER_ID not in ((pod.get("metadata") or {}).get("annotations") or {}):
+        return {}
+    originals = listed(pod)
+    # Flagger changes all references to a Secret, or none. A listed name stands for itself.
+    copies = {name + FLAGGER_SUFFIX: name for name in originals.difference(referenced_names)}
+    return {copy: name for copy, name in copies.items() if copy in referenced_names and copy not in originals}
 
 
 def replaced(pod: Pod) -> set[str]:

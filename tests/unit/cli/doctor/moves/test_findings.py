@@ -57,7 +57,11 @@ HASHES = {
     "secrets": [secret(), secret("shop/api-bbbbbbbbbb")],
     "live_secrets": {f"shop/api-{letter * 10}": LiveSecret(1) for letter in "bc"},
 }
+PRIMARY = WEB.replace("name: web", "name: web-primary").replace("name: db", "name: db-primary")
+PRIMARY = PRIMARY.replace("secrets: db\n", "secrets: db\n        flagger-id: a\n")
 CORRECT = {
+    "optional for Flagger": (OPTIONAL, {"live": PRIMARY}),
+    "Flagger's primary": ("", {"live": PRIMARY}),
     "account lists it": (WEB + manifest("ServiceAccount", "default", "secrets: [{name: db}]"), {}),
     "chart keeps writing it": (WEB + manifest("Secret", "db", "stringData: {password: a}"), KEPT),
     "test reads it": (WEB + NIGHTLY.replace("name: nightly", "name: t, annotations: {helm.sh/hook: test}"), KEPT),
@@ -104,7 +108,7 @@ MISTAKES = [
     (OPTIONAL + scaler(FROM_ENV), KEPT, "FAIL references", "KEDA reads P from"),
     (OPTIONAL + AUTHENTICATED, KEPT, "FAIL references", "reads P from the Kubernetes Secret db"),
     (ALL_KEYS + scaler(FROM_ENV.replace(": P", ": password")), KEPT, "FAIL references", "KEDA reads password"),
-    (WEB + custom("Canary", "targetRef: {kind: Deployment, name: web}"), KEPT, "warn references", "Flagger"),
+    (WEB, {"live": PRIMARY}, "FAIL references", "Flagger promotes no release without"),
     (
         custom("Ray", f"head: {{template: {{{MOVED}{FILES}}}}}, groups: [{{template: {{{FILES}}}}}]"),
         KEPT,
