@@ -145,7 +145,8 @@ def dropped_secrets(body: Mapping[str, Any]) -> list[str]:
     """Return the secrets that a workload's update may drop only if they are unchanged. An invalid `body` has none."""
     try:
         request = body["request"]
-        workload, stored = request["object"], request.get("oldObject")
+        workload = request["object"]
+        stored = request.get("oldObject")
         if not stored or restart.owner(workload["metadata"])[0]:  # nobody would read the denial of a controller
             return []
         return omissions.dropped(request["kind"]["kind"], stored, workload, request["namespace"])
@@ -167,7 +168,9 @@ def review_workload(
     if namespace in SYSTEM_NAMESPACES | {own_namespace}:
         return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
 
-    kind, workload, stored = request["kind"]["kind"], request["object"], request.get("oldObject")
+    kind = request["kind"]["kind"]
+    workload = request["object"]
+    stored = request.get("oldObject") or {}
     new = _forecast(kind, workload, namespace, injector, policies)
     # Nobody would read the denial of a controller's request, and a CronJob would stop running.
     if new.mistakes and not restart.owner(workload["metadata"])[0]:

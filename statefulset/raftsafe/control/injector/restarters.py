@@ -41,9 +41,11 @@ def mistake(kind: str, workload_annotations: Mapping[str, str], pod: Pod) -> str
         return ""
     replaced = secret_names.replaced(pod)
     if workload_annotations.get(WAVE) == "true":
-        tool, watched = "Wave", replaced
+        tool = "Wave"
+        watched = replaced
     else:
-        tool, watched = "Reloader", _watched_by_reloader({**pod_annotations, **workload_annotations}, replaced)
+        tool = "Reloader"
+        watched = _watched_by_reloader({**pod_annotations, **workload_annotations}, replaced)
     if not watched:
         return ""
     return (

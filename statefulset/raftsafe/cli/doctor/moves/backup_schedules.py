@@ -32,7 +32,7 @@ _MAX_REPLICAS: Final = 100
 def hooks_without_variables(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Report each Schedule with such a hook, once for each workload and phase."""
     if why := scene.why_unread(KIND, ""):
-        yield Finding("hooks", "skipped", f"the hooks of Velero's Schedules are not checked: {why}")
+        yield Finding("entrypoints", "skipped", f"the hooks of Velero's Schedules are not checked: {why}")
     for schedule in (each for each in scene.objects.values() if each.kind == KIND):
         backup = dig(schedule.body, "spec", "template")
         for workload in (each for each in workloads if each.options and _backs_up(backup, each)):
@@ -48,7 +48,7 @@ def _finding(schedule: Object, phase: str, workload: Workload, container: str) -
         "variables from the store"
     )
     remedy = f"move the hook to the pod annotation {_ANNOTATIONS[phase][0]}, where it gets them"
-    return about(workload.source, "hooks", "FAIL", what, remedy, cause=f"the {phase} hook of {schedule.title}")
+    return about(workload.source, "entrypoints", "FAIL", what, remedy, cause=f"the {phase} hook of {schedule.title}")
 
 
 def _container_without_variables(hooks: Sequence[Any], phase: str, workload: Workload) -> str:

@@ -75,9 +75,9 @@ def examine(scene: Scene, workloads: Sequence[Workload]) -> list[Finding]:
             *room.quotas(scene, workloads),
             *volume.too_small(scene, workloads),
         ]
-    not_ok = {each.check for each in findings if each.level != "ok"}
+    of_backups = list(backup_schedules.hooks_without_variables(scene, workloads))
+    not_ok = {each.check for each in (*findings, *of_backups) if each.level != "ok"}
     findings = [each for each in dict.fromkeys(findings) if each.level != "ok" or each.check not in not_ok]
-    of_backups = backup_schedules.hooks_without_variables(scene, workloads)
     return [*of_backups, *(findings if scene.manifests else _for_live_workloads(scene, findings))]
 
 

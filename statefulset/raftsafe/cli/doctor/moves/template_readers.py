@@ -24,9 +24,9 @@ _MAKE_OPTIONAL: Final = "set `optional: true` on the references to it; until the
 def still_reading(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     """Report each such controller that needs a replaced Secret."""
     moved = {each.source.key: each for each in workloads if each.replaced and not each.unserved}
-    for workload in moved.values():
-        yield from _wave(scene, workload)
-        yield from _flagger(scene, workload)
+    for each in moved.values():
+        yield from _wave(scene, each)
+        yield from _flagger(scene, each)
     for reader in scene.objects.values():
         if reader.kind == "ScaledJob" and (workload := moved.get(reader.key)):
             yield from _keda(scene, reader, workload, dig(reader.body, "spec", "envSourceContainerName"))

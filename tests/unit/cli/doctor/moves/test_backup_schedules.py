@@ -25,7 +25,7 @@ def schedule(hook=(), **backup):
 )
 def test_a_hook_that_selects_the_pods_fails_before_and_after_the_move(live):
     for said in (problems(WEB, live), problems(live=WEB + live)):
-        assert said.startswith("FAIL hooks") and FAILURE in said and "pre.hook.backup.velero.io/command" in said
+        assert said.startswith("FAIL entrypoints") and FAILURE in said and "pre.hook.backup.velero.io/command" in said
 
 
 def test_a_hook_may_select_one_replica():
@@ -66,4 +66,4 @@ def test_pods_without_variables_or_with_a_hook_of_their_own_pass():
 
 def test_schedules_that_cannot_be_read_are_not_taken_for_none():
     findings = examine(WEB, unread={("Schedule", ""): "you may not read schedules"})
-    assert [each.level for each in findings if each.check == "hooks"] == ["skipped"]
+    assert [each.level for each in findings if each.check == "entrypoints"] == ["skipped"]
