@@ -20,13 +20,14 @@ from raftsafe.sidecar.settings.replacement import Replacement
 class MountedDirectories:
     """Mirrors the generations in `root`. Call reset() first.
 
-    `group` applies to the ordinary files. The variables of the `restricted` containers get it too, and `mode`.
+    `group` applies to the ordinary files. The variables of the `restricted` containers get it too, and `mode`
+    or a tighter one.
     """
 
     def __init__(
         self, root: str, replaced: Replacement, group: int | None, mode: int = 0o444, restricted: Collection[str] = ()
     ) -> None:
-        self._modes = {render_rules.variables_path(name): mode for name in restricted}
+        self._modes = {render_rules.variables_path(name): replacement.restricted_mode(mode) for name in restricted}
         self._root = root
         self._private = frozenset(replaced.private)
         self._ordinary = Mirror(replaced.files, group, uses_slots=True)

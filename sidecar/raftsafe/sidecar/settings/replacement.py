@@ -18,7 +18,7 @@ from raftsafe.sidecar.wire import names
 
 VARIABLE: Final = "SAFE_REPLACE"
 RESTRICTED_VARIABLE: Final = "SAFE_REPLACE_RESTRICTED"
-"""Lists the containers whose variables get SAFE_FILE_MODE."""
+"""Lists the containers whose variables get restricted_mode()."""
 ARGUMENT: Final = "--replace-secrets"
 """Follows the mode on the sidecar's command line. A sidecar that would ignore VARIABLE rejects it, so that its pod does
 not start with empty directories.
@@ -120,6 +120,11 @@ def optional_secrets(part: Volume | Variables) -> set[str]:
 def volume_directory(target: str, volume: str) -> str:
     """Return the directory with a volume's files. `target` is SAFE_TARGET."""
     return f"{target.rpartition('/')[0]}/{VOLUMES}/{volume}"
+
+
+def restricted_mode(file_mode: int) -> int:
+    """Return the mode of a restricted container's variables: SAFE_FILE_MODE, unless every user could read them."""
+    return 0o400 if file_mode & 0o004 else file_mode
 
 
 def variables_directory(target: str, container: str) -> str:

@@ -35,8 +35,28 @@ def test_file_mode_applies_to_variables_only_if_the_container_still_starts(setti
     assert injected(created) == created
 
 
-def test_a_container_still_starts_if_a_later_webhook_changes_its_user():
-    created = injected(web(replacing("db", **{"file-mode": "0400"}), {"runAsUser": 0}))
+@pytest.mark.parametrize(
+    ("context", "pod_context", "is_restricted"),
+    [
+        ({"runAsUser": 0}, {}, True),
+        ({}, {"runAsUser": 1000}, True),
+        ({}, {}, False),
+        ({"runAsUser": 0, **HARDENED}, {}, False),
+        ({"runAsUser": 1001}, {"runAsUser": 1000, "fsGroup": 5}, False),
+    ],
+)
+def test_by_default_variables_are_private_if_the_container_still_starts(context, pod_context, is_restricted):
+    asked = web(replacing("db"), context, pod_context)
+    created = injected(asked)
+    assert env(created["spec"]["initContainers"][0]).get("SAFE_REPLACE_RESTRICTED") == (
+        "web" if is_restricted else None
+    )
+    assert "warnings" not in ask(asked) and injected(created) == created
+
+
+@pytest.mark.parametrize("settings", [{}, {"file-mode": "0400"}])
+def test_a_container_still_starts_if_a_later_webhook_changes_its_user(settings):
+    created = injected(web(replacing("db", **settings), {"runAsUser": 0}))
     created["spec"]["containers"][0]["securityContext"]["runAsUser"] = 1000
     assert env(injected(created)["spec"]["initContainers"][0])["SAFE_REPLACE_RESTRICTED"] == ""
 

@@ -1,7 +1,7 @@
 """Decides who may read a container's replaced variables. Pure.
 
-The launcher reads them from a file, as the container's user. `file-mode` applies to that file only if the pod's spec
-proves that this user can still read it, because the container could not start otherwise.
+The launcher reads them from a file, as the container's user. That file is world-readable, unless the pod's spec proves
+that this user can read it with a tighter mode, because the container could not start otherwise.
 """
 
 from collections.abc import Collection, Iterator
@@ -14,10 +14,17 @@ from raftsafe.sidecar.settings import replacement
 
 
 def settings(pod: Pod, launched: Collection[str], options: Options) -> dict[str, str]:
-    """Return the sidecar's variable that names those of the `launched` containers to which `file-mode` applies."""
-    if options.file_mode & 0o004:
-        return {}
-    return {replacement.RESTRICTED_VARIABLE: ",".join(sorted(_readers(pod, options).intersection(launched)))}
+    """Return the sidecar's variable that names those of the `launched` containers that get the tighter mode."""
+    restricted = ",".join(sorted(_readers(pod, options).intersection(launched)))
+    # A later review must be able to empty the list of an earlier one.
+    if restricted or _is_listed_already(pod) or not options.file_mode & 0o004:
+        return {replacement.RESTRICTED_VARIABLE: restricted}
+    return {}
+
+
+def _is_listed_already(pod: Pod) -> bool:
+    variables = (pods.sidecar(pod) or {}).get("env") or ()
+    return any(each["name"] == replacement.RESTRICTED_VARIABLE for each in variables)
 
 
 def warnings(pod: Pod, launched: Collection[str], options: Options) -> Iterator[str]:
@@ -31,12 +38,12 @@ def warnings(pod: Pod, launched: Collection[str], options: Options) -> Iterator[
 
 
 def _readers(pod: Pod, options: Options) -> set[str]:
-    """Return the containers that are certain to be able to read the sidecar's files."""
+    """Return the containers that are certain to be able to read their variables with the tighter mode."""
     sidecar = pods.sidecar(pod)
     file_owner = pods.user(pod, sidecar) if sidecar else pods.sidecar_user(pod, options)
     context = pods.security_context(pod)
     group = options.environment.get("SAFE_FILE_GROUP") or context.get("fsGroup", context.get("runAsGroup"))
-    group_reads = group is not None and bool(options.file_mode & 0o040)
+    group_reads = group is not None and bool(replacement.restricted_mode(options.file_mode) & 0o040)
     all_in_group = str(group) in map(str, (context.get("fsGroup"), *(context.get("supplementalGroups") or ())))
 
     def can_read(container: Container) -> bool:
