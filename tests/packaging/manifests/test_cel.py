@@ -63,7 +63,8 @@ def test_only_workloads_that_mention_raftsafe_are_sent(metadata, sent):
         {"metadata": metadata, "spec": plain},
         {"spec": {"jobTemplate": {"metadata": metadata, "spec": plain}}},
     ):
-        assert evaluate(condition["expression"], object=workload) == sent
+        assert evaluate(condition["expression"], object=workload, oldObject=None) == sent
+        assert evaluate(condition["expression"], object={"spec": plain}, oldObject=workload) == sent
 
 
 def called(pod: dict[str, Any]) -> list[bool]:

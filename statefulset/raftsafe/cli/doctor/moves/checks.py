@@ -78,7 +78,7 @@ def examine(scene: Scene, workloads: Sequence[Workload]) -> list[Finding]:
     of_backups = list(backup_schedules.hooks_without_variables(scene, workloads))
     not_ok = {each.check for each in (*findings, *of_backups) if each.level != "ok"}
     findings = [each for each in dict.fromkeys(findings) if each.level != "ok" or each.check not in not_ok]
-    return [*of_backups, *(findings if scene.manifests else _for_live_workloads(scene, findings))]
+    return [*(findings if scene.manifests else _for_live_workloads(scene, findings)), *of_backups]
 
 
 def merge(of_installation: Sequence[Finding], of_workloads: Sequence[Finding]) -> list[Finding]:
