@@ -150,6 +150,13 @@ rules:
   - apiGroups: [""]
     resources: [limitranges, resourcequotas]
     verbs: [list]
+  # The webhook asks the store about a workload's secrets only if the review is about a workload that exists.
+  - apiGroups: [apps]
+    resources: [deployments, statefulsets, daemonsets]
+    verbs: [get]
+  - apiGroups: [batch]
+    resources: [cronjobs]
+    verbs: [get]
   # A pod that does not declare the port of its check is a server if a Service sends requests to that port.
   - apiGroups: [""]
     resources: [services]

@@ -39,7 +39,7 @@ def admitting_cluster(folder: Path) -> Iterator[ControlPlane]:
         api = Api(Endpoint(plane.url, lambda: Login(f"Bearer {token}"), authority=plane.ca_file.read_text()))
         (context := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)).load_cert_chain(folder / "server.pem")
         with Store(plane) as store, kubelet.as_pod(store), _as_safe_control(plane, store) as client:
-            changes = ChangeFinder(lambda name: client.get(routes.HISTORY, name).data)
+            changes = ChangeFinder(api.get, lambda name: client.get(routes.HISTORY, name).data)
             injector = InjectorSettings("sidecar", "node:8400")
             app = application(injector, "raftsafe", lambda: True, PolicyReader(api), find_changed=changes)
             with serving(app, context) as url:

@@ -345,6 +345,7 @@ class Version(Answer, frozen=True, kw_only=True):
     repeated: Annotated[bool, doc("The value outside a canary has been the same since.")] | UnsetType = UNSET
     restores: Annotated[int, doc("The version that this rollback has copied, if it is kept.")] | UnsetType = UNSET
     author: Annotated[Author, doc("Absent if it was written below storage level 15.")] | UnsetType = UNSET
+    imported: Annotated[bool, doc("It is a copy of a Kubernetes Secret.")] | UnsetType = UNSET
     changes: Annotated[FieldChanges, doc("Absent if the version that it replaced is not kept.")] | UnsetType = UNSET
     verdict: Annotated[CanaryVerdict, doc("Absent unless its canary has ended.")] | UnsetType = UNSET
     restored: (

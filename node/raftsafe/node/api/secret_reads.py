@@ -26,6 +26,7 @@ from raftsafe.node.api import (
     views,
 )
 from raftsafe.node.api.admin_api import AdminApi, Call
+from raftsafe.node.store import authors
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
 
@@ -127,6 +128,7 @@ def history_of(api: AdminApi, record: Record) -> History:
             restores=rollbacks.get(version.version, UNSET),
             restored=version.version in from_backups or UNSET,
             author=authorship.describe(record.name, version.author),
+            imported=authors.is_import(version.author) or UNSET,
             verdict=canary_views.verdict_of(record, version) or UNSET,
         )
         for version in (record.content(), *reversed(record.history))

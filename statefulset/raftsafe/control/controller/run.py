@@ -111,7 +111,7 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
         disruptions.obstacles,
         bundles,
         lambda: access.trouble,
-        ChangeFinder(lambda name: member_store.get(routes.HISTORY, name)),
+        ChangeFinder(api.get, lambda name: member_store.get(routes.HISTORY, name)),
     )
     await webhook.start(settings.port, certificate.context)
     log.info("webhook on port %d for %s", webhook.port, settings.service)

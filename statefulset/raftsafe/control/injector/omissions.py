@@ -33,9 +33,13 @@ def dropped(kind: str, stored: Mapping[str, Any], workload: Mapping[str, Any], n
 
 
 def has_changed(history: History) -> bool:
-    """Return whether a secret has other values than those that it was imported with. An undone canary changes none."""
+    """Return whether a secret has other values than those that it was imported with. An undone canary changes none.
+
+    Version 1 counts as an import, because releases before 0.12.0 have marked none.
+    """
     newest = history.versions[0]
-    return newest.version > 1 and not any(each.version == 1 and each.repeated for each in history.versions)
+    with_present_values = (each for each in history.versions if each is newest or each.repeated)
+    return not any(each.imported or each.version == 1 for each in with_present_values)
 
 
 def denial(name: str) -> str:

@@ -22,16 +22,21 @@ def template(annotations=None, secret="db"):
     return {"metadata": {"annotations": annotations}, "spec": {"containers": [container]}}
 
 
-def history(newest, repeated=()):
-    versions = (Version(version=n, created_ms=0, fields=(), repeated=n in repeated) for n in range(newest, 0, -1))
+def history(newest, repeated=(), imported=()):
+    versions = (
+        Version(version=n, created_ms=0, fields=(), repeated=n in repeated, imported=n in imported)
+        for n in range(newest, 0, -1)
+    )
     return lambda name: History(name=name, deleted=False, versions=tuple(versions))
 
 
-async def refusal(new, read_history, kind="Deployment", labels=HELM):
+async def refusal(new, read_history, kind="Deployment", labels=HELM, in_cluster=lambda stored: stored):
     body = review_of(kind, new)
     stored = review_of(kind, template({INJECT: "true", REPLACE: "db, unused"}))["request"]["object"]
-    body["request"]["oldObject"] = stored | {"metadata": {"name": "web", "labels": labels}}
-    app = application(INJECTOR, "raftsafe", lambda: True, find_changed=changes.ChangeFinder(read_history))
+    stored = body["request"]["oldObject"] = stored | {"metadata": {"name": "web", "uid": "uid", "labels": labels}}
+    path = f"/namespaces/shop/{kind.lower()}s/web"
+    finder = changes.ChangeFinder(lambda asked: in_cluster(stored) if asked.endswith(path) else None, read_history)
+    app = application(INJECTOR, "raftsafe", lambda: True, find_changed=finder)
     async with TestClient(TestServer(app)) as client:
         response = (await (await client.post("/validate", json=body)).json())["response"]
     return "" if response["allowed"] else response["status"]["message"]
@@ -61,6 +66,24 @@ async def test_an_update_that_omits_nothing_that_it_needs_does_not_ask_the_store
 async def test_a_secret_with_its_imported_values_can_be_dropped():
     assert await refusal(template(), history(1)) == await refusal(template(), history(3, repeated=[1])) == ""
     assert await refusal(template(), history(3, repeated=[2]))
+
+
+async def test_a_first_move_can_be_rolled_back_after_a_second_import():
+    assert await refusal(template(), history(2, imported=[1, 2])) == ""
+    assert await refusal(template(), history(3, imported=[1, 2]))
+
+
+@pytest.mark.parametrize(
+    "in_cluster",
+    [
+        lambda stored: None,
+        lambda stored: stored | {"metadata": stored["metadata"] | {"uid": "another"}},
+        lambda stored: stored | {"spec": {"template": template({INJECT: "true", REPLACE: "unused"})}},
+    ],
+)
+async def test_a_review_of_a_made_up_workload_reveals_nothing_about_a_secret(in_cluster):
+    asked = []
+    assert (await refusal(template(), asked.append, in_cluster=in_cluster), asked) == ("", [])
 
 
 async def test_a_workload_without_helm_leaves_by_losing_its_annotations():

@@ -75,6 +75,14 @@ async def test_each_kind_of_write_has_its_author(api):
     ]
 
 
+async def test_only_an_import_is_marked_as_imported(api):
+    copy = {"name": "a/b", "fields": {"value": base64.b64encode(b"copied").decode()}, "imported": True}
+    assert (await api.call("POST", "/v1/apply", {"secrets": [copy]})).status == 200
+    await api.put("a/b", b"changed")
+    versions = (await api.call("GET", "/v1/secrets/a/b/history")).json["versions"]
+    assert [each.get("imported") for each in versions] == [None, True]
+
+
 async def test_a_writer_cannot_pass_for_the_store_or_a_safesecret(api):
     for name in ("node safe-0", "safesecret:", "schedule:", "system:serviceaccount:payments:safe-control"):
         log_in(api, name)

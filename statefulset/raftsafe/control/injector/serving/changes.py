@@ -1,42 +1,58 @@
-"""Asks the store whether secrets have changed since their import. A workload is admitted if that fails."""
+"""Finds a secret that has changed since its import, among those that an update drops. It is admitted if that fails.
+
+Anyone can send a review. So the store is asked only about a workload that the API server has with the same UID, which
+a stranger cannot guess, and only about the secrets that this workload replaces.
+"""
 
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final
+from typing import Any, Final
 
 from raftsafe.client.errors import ClientError, Tolerating
 from raftsafe.control.injector import omissions
+from raftsafe.control.injector.admission import dropped_secrets
+from raftsafe.kube.errors import ForbiddenError, UnavailableError
 from raftsafe.model.api.answers import History
+from raftsafe.model.kube import kube_paths
+from raftsafe.model.kube.documents import Document
 
 TIMEOUT_SECONDS: Final = 1.5
-"""How long to wait for the store. The API server waits two seconds for the review of a workload."""
+"""How long to wait for both answers. The API server waits two seconds for the review of a workload."""
 THREADS: Final = 4
 
 log = logging.getLogger("safe-control.webhook")
 
 
 class ChangeFinder:
-    """`read_history` takes a secret's full name. It may block, and raises ClientError."""
+    """`read_object` takes a path of the API server, and `read_history` a secret's full name. Both may block."""
 
-    def __init__(self, read_history: Callable[[str], History]) -> None:
+    def __init__(self, read_object: Callable[[str], Document | None], read_history: Callable[[str], History]) -> None:
+        self._read_object = read_object
         self._read_history = read_history
         self._threads = ThreadPoolExecutor(THREADS, "changes")  # dedicated, so a slow store blocks nothing else
 
-    async def __call__(self, names: Sequence[str]) -> str:
-        """Return the first of these secrets that is known to have changed, or ""."""
-        reading = self._threads.submit(self._first_changed, names, time.monotonic() + TIMEOUT_SECONDS)
+    async def __call__(self, review: Mapping[str, Any]) -> str:
+        """Return the first secret that the update drops and that is known to have changed, or ""."""
+        if not dropped_secrets(review):
+            return ""
+        reading = self._threads.submit(self._first_changed, review["request"], time.monotonic() + TIMEOUT_SECONDS)
         try:
             return await asyncio.wait_for(asyncio.wrap_future(reading), TIMEOUT_SECONDS)
-        except (TimeoutError, ClientError) as error:
-            cause = error.code if isinstance(error, ClientError) else "timeout"
-            log.warning("cannot tell whether a workload goes back to an outdated Secret %s: %s", names[0], cause)
+        except (TimeoutError, ClientError, UnavailableError, ForbiddenError) as error:
+            cause = error.code if isinstance(error, ClientError) else type(error).__name__
+            log.warning("cannot tell whether a workload goes back to an outdated Secret: %s", cause)
             return ""
 
-    def _first_changed(self, names: Sequence[str], deadline: float) -> str:
-        for name in names:
+    def _first_changed(self, request: Mapping[str, Any], deadline: float) -> str:
+        claimed = request["oldObject"]["metadata"]
+        path = kube_paths.workloads(request["kind"]["kind"]).one(request["namespace"], str(claimed.get("name")))
+        stored = self._read_object(path)
+        if stored is None or stored["metadata"]["uid"] != claimed.get("uid"):
+            return ""
+        for name in dropped_secrets({"request": {**request, "oldObject": stored}}):
             if time.monotonic() > deadline:
                 raise TimeoutError
             with Tolerating("not_found"):

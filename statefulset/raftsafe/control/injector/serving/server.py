@@ -3,8 +3,8 @@
 A slow replica stays in service. One that answers no probe becomes unready after a minute, and is restarted after two.
 
 The webhooks do not authenticate their callers. Anyone who can connect can learn which members are unavailable, and have
-the ConfigMap `raftsafe-ca`, which has only a public certificate, created in a namespace. The review of workloads
-also tells them whether a secret whose name they know has changed since its first version, and nothing else about it.
+the ConfigMap `raftsafe-ca`, which has only a public certificate, created in a namespace. Only a caller who knows a
+workload's UID learns anything about a secret: whether one that this workload replaces has changed (changes.py).
 """
 
 import asyncio
@@ -15,7 +15,7 @@ import json
 import logging
 import select
 import ssl
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
@@ -26,7 +26,6 @@ from raftsafe.control.injector.admission import (
     Policies,
     deny,
     disrupted_pod,
-    dropped_secrets,
     needs_services,
     policy_namespace,
     review,
@@ -62,7 +61,7 @@ log = logging.getLogger("safe-control.webhook")
 
 ReadPolicies = Callable[[str, bool], Awaitable[Policies]]
 _CreateBundle = Callable[[str], Awaitable[None]]
-_FindChanged = Callable[[Sequence[str]], Awaitable[str]]
+_FindChanged = Callable[[dict[str, Any]], Awaitable[str]]
 FindObstacles = Callable[[str, bool], list[str]]
 """Takes a pod's name and whether it is being evicted, and describes why it may not be stopped yet. It may block."""
 
@@ -79,8 +78,8 @@ def application(
 ) -> web.Application:
     """Return the web application with the admission routes and the probes. `read` lists a namespace's policies, and
     `create_bundle` gives a namespace the ConfigMap that injected pods mount. `trouble` returns what the replica cannot
-    do, ready or not, which is then the text of the readiness probe. `find_changed` returns the first of some
-    secrets that has changed since its import.
+    do, ready or not, which is then the text of the readiness probe. `find_changed` returns a secret that an
+    update drops although it has changed since its import.
     """
 
     async def mutate(request: web.Request) -> web.Response:
@@ -158,8 +157,7 @@ async def _read_policies(read: ReadPolicies | None, request: web.Request, body: 
 
 async def _deny_omission(find_changed: _FindChanged | None, body: dict[str, Any]) -> dict[str, Any] | None:
     """Return the denial of an update that sends pods back to an outdated Secret, or None for any other review."""
-    dropped = dropped_secrets(body)
-    changed = await find_changed(dropped) if find_changed and dropped else ""
+    changed = await find_changed(body) if find_changed else ""
     return deny(body, omissions.denial(changed)) if changed else None
 
 
