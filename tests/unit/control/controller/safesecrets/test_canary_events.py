@@ -1,5 +1,6 @@
 """The Events of a canary: the real client and a real store's admin API, with the rights that the manifests give."""
 
+import copy
 import time
 
 import pytest
@@ -175,7 +176,9 @@ STEPS = {"reloading pod": started(way=Way.RELOAD), "first pod": started(), "rest
 @pytest.mark.parametrize(("step", "may_read"), [("reloading pod", False), ("first pod", True), ("restart", True)])
 def test_workload_gets_the_events_even_after_its_pod_is_gone(api, store, leader, replica, step, may_read):
     if not may_read:
-        api.cluster.rights = [each for each in api.cluster.rights if each["metadata"]["name"] != "raftsafe-restart"]
+        api.cluster.rights = copy.deepcopy(api.cluster.rights)
+        for role in (each for each in api.cluster.rights if "rules" in each):
+            role["rules"] = [rule for rule in role["rules"] if "deployments" not in rule.get("resources", ())]
     deployment = api.cluster.put("apps", "deployments", {"metadata": {"name": "web", "namespace": "shop"}})
     metadata = {
         "name": "web-1",
