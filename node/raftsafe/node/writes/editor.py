@@ -349,8 +349,9 @@ def _behind_canary(record: Record, what: str) -> Rejected:
     return Rejected(
         f"version {record.version} of {name} is in a canary, whose undo would discard {what}",
         code="conflict",
-        hint=f"wait with `safe rollout status {name} --wait`, or end the canary with `safe rollout undo {name}` or "
-        f"`safe rollout promote {name}`; then write again",
+        # After a promotion, an emergency would replace the new value, and a SafeSecret could revert to the leaked one.
+        hint=f"wait with `safe rollout status {name} --wait`, and write again; to replace a leaked value, do not "
+        f"wait, but first run `safe rollout undo {name}`",
     )
 
 

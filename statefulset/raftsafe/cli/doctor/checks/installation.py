@@ -62,7 +62,8 @@ def install(facts: Facts, installed: Installed) -> Iterator[Finding]:
         yield Finding("install", "FAIL", what, wait_or_restore if node_statuses(facts) else restore)
     changed = applied.changed_objects(installed.documents)
     if changed:
-        yield Finding("install", "warn", f"changed manually: {few(changed)}", f"{commands.reapply(facts)} restores it")
+        restore = f"{commands.reapply(facts)} restores it; remove an added variable or volume with `kubectl edit`"
+        yield Finding("install", "warn", f"changed manually: {few(changed)}", restore)
     outdated = list(_check_policy_parameters(facts, installed))
     yield from outdated
     if not installed.absent and not installed.unread and not changed and not outdated and installed.identity:

@@ -35,6 +35,8 @@ class Workload:
     """None if its pods get no sidecar."""
     warnings: Sequence[str] = ()
     denial: str = ""
+    is_itself_denied: bool = False
+    """The denial is for the object. The webhook would admit its pods."""
     unserved: str = ""
     """Why this store's webhook would not receive its pods."""
     unchecked: str = ""
@@ -165,7 +167,7 @@ def _decide(scene: Scene, workload: Workload) -> Workload:
         if missed_restart := workloads.missed_restart(source.kind, source.as_workload, pod):
             mistakes.append(missed_restart)
         if mistakes and not source.is_live:
-            return replace(workload, denial="; ".join(mistakes))
+            return replace(workload, denial="; ".join(mistakes), is_itself_denied=True)
         workload = replace(workload, warnings=[*mistakes, *workloads.warnings(source.kind, source.as_workload, pod)])
         return _admit(scene, workload, pod, policies)
     except PodDenied as denied:

@@ -49,7 +49,8 @@ def admission(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
             yield about(each.source, "admission", "FAIL", what, remedy, cause=each.unserved)
         if each.denial:
             cause, remedy = _CAUSE_AND_REMEDY.findall(each.denial)[0]
-            what = f"{each.at_annotation(each.denial)}: new pods are denied: {cause}"
+            denied = "this manifest is denied" if each.is_itself_denied else "new pods are denied"
+            what = f"{each.at_annotation(each.denial)}: {denied}: {cause}"
             yield quoting(each.source, "FAIL", what, remedy or "correct the pod template", message=cause)
         elif each.replaced:
             yield from _other_obstacles(scene, each)

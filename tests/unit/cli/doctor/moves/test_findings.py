@@ -95,7 +95,7 @@ FROM_ENV = "{type: redis, metadata: {passwordFromEnv: P}}"
 AUTHENTICATED = scaler("{authenticationRef: {name: a}}") + custom("TriggerAuthentication", "env: [{name: P}]")
 WAVED = WEB.replace("{name: web}", "{name: web, annotations: {wave.pusher.com/update-on-config-change: 'true'}}")
 MISTAKES = [
-    (WAVED, KEPT, "FAIL admission", "Wave does not see changes of db"),
+    (WAVED, KEPT, "FAIL admission", "this manifest is denied: Wave does not see changes of db"),
     (annotated(WAVED, "notify: restart"), {}, "FAIL references", "Wave can keep the pods Pending"),
     (OTHER.replace("\nspec:", "\nspec:\n  replicas: 0"), {}, "warn references", "Secret other, which is in neither"),
     (OTHER, {}, "FAIL references", "Secret other, which is in neither"),

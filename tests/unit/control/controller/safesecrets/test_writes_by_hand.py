@@ -269,6 +269,15 @@ def test_emergency_during_a_canary_protects_both_of_its_values(git, safe):
     assert git.deploy(b"settled") == git.deploy(b"tried") == "False" and git.value() == b"fresh"
 
 
+def test_hint_of_an_emergency_during_a_canary_keeps_the_leaked_value_out(git, safe):
+    git.deploy(b"leaked")
+    git.deploy(b"committed", canary=True)
+    refused = " ".join(safe(*EMERGENCY.split(), stdin=b"fresh").error.split())
+    _, *last_suggestion = refused.split("`")[-2].split()
+    assert safe(*last_suggestion).code == safe(*EMERGENCY.split(), stdin=b"fresh").code == 0
+    assert git.deploy(b"leaked") == "False" and git.value() == b"fresh"
+
+
 @pytest.mark.parametrize("command", ["rotate shop/db --now", "rollout undo shop/db", "rollout promote shop/db"])
 def test_command_during_a_canary_does_not_keep_git_from_reverting(git, safe, command):
     git.deploy(b"right", generate=GENERATE)
