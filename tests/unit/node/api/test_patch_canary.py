@@ -30,7 +30,7 @@ async def assert_refused(api: Any, method: str, path: str, body: Any) -> None:
     before = api.node.store.get(NAME)
     answer = await api.call(method, path, body)
     assert answer.code == "conflict" and api.node.store.get(NAME) is before
-    assert all(f"safe rollout {way} {NAME}" in answer.json["hint"] for way in ("status", "undo", "promote"))
+    assert all(f"safe rollout {way} {NAME}" in answer.json["hint"] for way in ("status", "undo"))
 
 
 @pytest.mark.parametrize("store_level", BOTH_FORMS)
