@@ -25,7 +25,7 @@ other messages are sent immediately, so that the other members work while this o
     slow_disk.py remembers slow writes, for errors, the log and the status
     upkeep.py     handles free space and damage at run time; rejoin.py handles damage at startup
     origin.py     recognizes a volume that is a copy; volume_faults.py describes that and its consequences
-    proposer.py   serves writes and reads for the rest of the store node; shared_reads.py combines its reads
+    proposer.py   serves writes and reads for the rest of the store node
     peers.py      decides which peers to dial, accept and add as members
     transport.py  keeps the peers connected; connection.py has the protocol of one connection
     wal.py        stores the log on disk, with wal_writer.py; snapshot.py stores the snapshots

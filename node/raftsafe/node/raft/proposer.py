@@ -20,7 +20,6 @@ from raftsafe.node.raft.core import Core
 from raftsafe.node.raft.interfaces import Message
 from raftsafe.node.raft.membership import name_of
 from raftsafe.node.raft.proposals import NO_ROOM_PREFIX
-from raftsafe.node.raft.shared_reads import SharedReads
 from raftsafe.node.raft.state import APPLIED, LOST, OVERLOADED, READ
 from raftsafe.node.raft.transport import PeerTransport, encode
 from raftsafe.node.settings import Settings
@@ -104,7 +103,6 @@ class Proposer:
         self._kick = kick
         self._loop = asyncio.get_running_loop()
         self._forwarded = ForwardedRequests()
-        self._reads = SharedReads(self._ask_for_read_index)
         self._applied_waiters: dict[asyncio.Future[None], int] = {}
         """The futures of `wait_applied`, each with the index that it waits for."""
         self._requests: list[tuple[float, asyncio.Future[Outcome], int]] = []
@@ -197,21 +195,6 @@ class Proposer:
         self._requests.append((deadline, future, number))
         return future
 
-    def _submit_read(self, deadline: float) -> asyncio.Future[Outcome]:
-        """Return the future outcome of a read, which shares its request with other readers."""
-        future: asyncio.Future[Outcome] = self._loop.create_future()
-        self._requests.append((deadline, future, 0))
-        self._reads.add(future, deadline)
-        return future
-
-    def _ask_for_read_index(self, deadline: float) -> asyncio.Future[Outcome]:
-        if self.core.state.leader is not None:
-            return self._submit("read_index", b"", deadline)
-        # The leader was lost while the readers were queued.
-        future: asyncio.Future[Outcome] = self._loop.create_future()
-        future.set_result((LOST, None))
-        return future
-
     async def _submit_with_retries(
         self, kind: str, command: bytes, expected: str, deadline: float, maybe_appended: bool = False
     ) -> Any:
@@ -229,8 +212,7 @@ class Proposer:
                     make_error = self._no_quorum_error
                     break
             else:
-                pending = self._submit_read(deadline) if expected == READ else self._submit(kind, command, deadline)
-                outcome, value = await pending
+                outcome, value = await self._submit(kind, command, deadline)
                 if outcome == expected:
                     return value
                 # Only a write, which expects APPLIED, can have changed anything.

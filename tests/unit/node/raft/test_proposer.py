@@ -95,34 +95,3 @@ async def test_request_to_an_overloaded_leader_is_not_retried(trio: Trio, monkey
             await node.propose(b"a large secret", 3.0)
         assert caught.value.code == "unavailable" and "overloaded" in caught.value.message
     assert sent == [leader.core.member]
-
-
-async def test_concurrent_readers_share_requests_but_never_an_earlier_answer(
-    trio: Trio, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    await trio.start_all()
-    leader = await trio.leader()
-    follower = next(node for node in trio.nodes.values() if node is not leader)
-    await follower.propose(b"heard of the leader", 10.0)
-    requests, delayed, send = [], [], PeerTransport.send
-
-    def delay_first_answer(transport: PeerTransport, to: str, frame: bytes) -> bool:
-        if b"read_index" in frame:
-            requests.append(frame)
-        if b"outcome" in frame and not delayed:
-            delayed.append((transport, to, frame))
-            return True
-        return send(transport, to, frame)
-
-    monkeypatch.setattr(PeerTransport, "send", delay_first_answer)
-    early = asyncio.create_task(follower.read_barrier(20.0))
-    await trio.eventually(lambda: bool(delayed))
-    await leader.propose(b"acknowledged meanwhile", 10.0)
-    written = leader.last_applied
-    assert (await refusal(follower.read_barrier(0.05)))[0] == "unavailable"  # each reader has its own deadline
-    late = [asyncio.create_task(follower.read_barrier(20.0)) for _ in range(50)]
-    await asyncio.sleep(0)
-    late.pop().cancel()
-    send(*delayed[0])
-    assert await early < written <= min(await asyncio.gather(*late))
-    assert len(requests) == 2
