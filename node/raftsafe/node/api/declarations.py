@@ -59,12 +59,12 @@ def refuse_reverted(services: Services, command: commands.Command, specs: dict[s
     """Raise Rejected if one of these specs would revert a part of the command. The local copy must be current."""
     changed = services.store.foresee(command)  # empty if the store refuses it, whose own error then says why
     is_emergency = any(isinstance(part, commands.Put) and part.no_canary for part in commands.parts_of(command))
-    decrypt = functools.partial(_decrypt, services)
     for name in sorted(specs.keys() & changed.keys()):
         before = services.store.get(name)
         declared = _unseal(services, name, specs[name])
         if before is None or declared is None:
             continue
+        decrypt = functools.partial(_decrypt, services, name)
         if part := reverts.reverted_part(declared, before, changed[name], decrypt, is_emergency=is_emergency):
             raise _refusal(name, part, list(declared.values))
 
@@ -78,7 +78,7 @@ def with_preserved(services: Services, command: commands.Command, declared: Cont
     def marked[Part: commands.Command](part: Part) -> Part | commands.Put:
         if not isinstance(part, commands.Put) or (record := services.store.get(part.name)) is None:
             return part
-        decrypt = functools.partial(_decrypt_version, services, part.name)
+        decrypt = functools.partial(_decrypt, services, part.name)
         is_needed = comebacks.must_preserve(record, part, decrypt, has_safesecret=part.name in declared)
         return replace(part, preserves=True) if is_needed else part
 
@@ -88,11 +88,7 @@ def with_preserved(services: Services, command: commands.Command, declared: Cont
     return command if changes == command.changes else replace(command, changes=changes)
 
 
-def _decrypt(services: Services, record: Record) -> reverts.Fields:
-    return _decrypt_version(services, record.name, record)
-
-
-def _decrypt_version(services: Services, name: str, content: Record | Version | commands.Put) -> reverts.Fields:
+def _decrypt(services: Services, name: str, content: Record | Version | commands.Put) -> reverts.Fields:
     try:
         return services.decryptor.open_value(name, content.generation, content.write_id, content.sealed)
     except NotAuthentic:  # a write must be able to replace a damaged version

@@ -44,4 +44,7 @@ def before_gaps(record: Record) -> set[int]:
 def recent_history(record: Record) -> tuple[Version, ...]:
     """Return the history without the versions that are in it only because they are preserved."""
     gaps = before_gaps(record)
-    return tuple(old for old in record.history if old.version > max(gaps)) if gaps else record.history
+    if not gaps:
+        return record.history
+    last_gap = max(gaps)
+    return tuple(old for old in record.history if old.version > last_gap)

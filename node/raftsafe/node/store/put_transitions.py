@@ -48,6 +48,7 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
     keeps_grants = command.grants is None
     verified = old is not None and old.verified
     skips_canary = command.no_canary and attributes.requires_canary(verified=verified)
+    to_preserve = () if old is None else preserved.after_put(old, preserves=command.preserves)
     return Record(
         name=command.name,
         # After a purge, the numbers continue above the highest version that the name has had.
@@ -65,7 +66,7 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
         index=index,
         # A restore can hold a version back from all pods, by storing it as deleted.
         deleted=command.held_back,
-        history=() if old is None else _history(old, command, canary, limits, level),
+        history=() if old is None else _history(old, command, canary, limits, level, to_preserve),
         canary=canary,
         mark=UNTRIED if skips_canary else _mark(command, canary, level),
         # Grants are open, so that a restore may add to them, as long as no put has named any.
@@ -77,7 +78,7 @@ def record_after_put(state: View, command: c.Put, index: int, limits: Limits) ->
         no_canary=skips_canary,
         verdict=_waiver(command, level, skips_canary=skips_canary),
         verified=verified,
-        preserved=() if old is None else preserved.after_put(old, preserves=command.preserves),
+        preserved=to_preserve,
     )
 
 
@@ -138,7 +139,9 @@ def _grants(old: Record | None, command: c.Put, limits: Limits) -> tuple[str, ..
     return command.grants
 
 
-def _history(old: Record, command: c.Put, canary: Canary | None, limits: Limits, level: int) -> tuple[Version, ...]:
+def _history(
+    old: Record, command: c.Put, canary: Canary | None, limits: Limits, level: int, to_preserve: tuple[int, ...]
+) -> tuple[Version, ...]:
     """Return the history after the put. The settled version of its canary stays, even beyond the limit."""
     whole = history_after(old, level, restore=command.restore)
     settled = 0 if canary is None else canary.before
@@ -146,7 +149,7 @@ def _history(old: Record, command: c.Put, canary: Canary | None, limits: Limits,
     if command.keeps:  # the undo of a canary adds one more version
         history = make_room(history, limits.history - (canary is not None), command.keeps, settled)
     trimmed = trim_history(history, limits, settled)
-    return preserved.put_back(trimmed, whole, preserved.after_put(old, preserves=command.preserves))
+    return preserved.put_back(trimmed, whole, to_preserve)
 
 
 def _mark(command: c.Put, canary: Canary | None, level: int) -> Mark:
