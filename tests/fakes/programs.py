@@ -21,7 +21,7 @@ int main(void)
 """Prints its environment as /proc/PID/environ has it."""
 
 
-def build(folder: Path, *options: str) -> tuple[Path, Path]:
+def build(folder: Path, *options: str, launcher: Path = SAFE_ENV) -> tuple[Path, Path]:
     """Compile both programs into `folder`/libexec and `folder`/bin. Skips the test if there is no compiler."""
     compiler = shutil.which("musl-gcc") or shutil.which("cc")
     if compiler is None:
@@ -30,7 +30,7 @@ def build(folder: Path, *options: str) -> tuple[Path, Path]:
     (folder / "bin").mkdir()
     (folder / "show.c").write_text(SHOW)
     made = folder / "libexec" / "safe-env", folder / "bin" / "show"
-    for source, program in zip((SAFE_ENV, folder / "show.c"), made, strict=True):
+    for source, program in zip((launcher, folder / "show.c"), made, strict=True):
         command = [compiler, "-std=gnu11", "-Os", "-Wall", "-Wextra", "-Werror", *options, "-o", program, source]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         if "cannot find -lc" in done.stderr:

@@ -70,7 +70,12 @@ def _create_view(settings: Settings) -> View | None:
     """Return the other directories that show the pod's files, if any. Only a pod that has them imports their code."""
     if settings.replaced:
         return MountedDirectories(
-            settings.target, settings.replaced, settings.file_group, settings.file_mode, settings.restricted_containers
+            settings.target,
+            settings.replaced,
+            settings.file_group,
+            settings.file_mode,
+            settings.restricted_containers,
+            settings.hidden_name,
         )
     return None
 

@@ -46,7 +46,8 @@ class Mirror:
 
     The links of `required_paths` stay while their files are absent. The kubelet then fails to start a container that
     mounts one as a subPath, instead of creating a directory in its place. `mount_points` are empty directories, which
-    the runtime could not create in a read-only mount. `uses_slots` lets programs watch subdirectories too.
+    the runtime could not create in a read-only mount. `uses_slots` lets programs watch subdirectories too. With
+    `is_hidden`, the directory's parent cannot be listed, so only those who know its name can find it.
     """
 
     def __init__(
@@ -56,15 +57,19 @@ class Mirror:
         required_paths: Iterable[str] = (),
         mount_points: Iterable[str] = (),
         uses_slots: bool = False,
+        is_hidden: bool = False,
     ) -> None:
         self.path = path
         self._group = group
+        self._is_hidden = is_hidden
         self._snapshots = Snapshots(path, group, uses_slots=uses_slots)
         self._permanent_links = _top_level_names(required_paths)
         self._mount_points = tuple(mount_points)
 
     def create(self) -> None:
         """Create the directory and its mount points, unless they exist."""
+        if self._is_hidden:
+            tree.make_unlistable_directory(os.path.dirname(self.path))
         for directory in (self.path, *(f"{self.path}/{point}" for point in self._mount_points)):
             tree.make_directories(directory, self._group)
 

@@ -20,14 +20,19 @@ from raftsafe.sidecar.settings.replacement import Replacement
 class MountedDirectories:
     """Mirrors the generations in `root`. Call reset() first.
 
-    `group` applies to the ordinary files. The variables of the `restricted` containers get it too, and `mode`
-    or a tighter one.
+    `group` applies to the ordinary files. The variables of the `restricted` containers get it too, and `mode`.
     """
 
     def __init__(
-        self, root: str, replaced: Replacement, group: int | None, mode: int = 0o444, restricted: Collection[str] = ()
+        self,
+        root: str,
+        replaced: Replacement,
+        group: int | None,
+        mode: int = 0o444,
+        restricted: Collection[str] = (),
+        hidden_name: str = "",
     ) -> None:
-        self._modes = {render_rules.variables_path(name): replacement.restricted_mode(mode) for name in restricted}
+        self._modes = {render_rules.variables_path(name): mode for name in restricted}
         self._root = root
         self._private = frozenset(replaced.private)
         self._ordinary = Mirror(replaced.files, group, uses_slots=True)
@@ -39,7 +44,9 @@ class MountedDirectories:
             )
         for name in replaced.containers:
             self._bundles[render_rules.variables_path(name)] = Mirror(
-                replacement.variables_directory(root, name), group if name in restricted else None
+                replacement.variables_directory(root, name, hidden_name),
+                group if name in restricted else None,
+                is_hidden=bool(hidden_name),
             )
         self._generation = ""
         """The generation that is shown."""

@@ -17,6 +17,10 @@ from raftsafe.sidecar.wire import reasons
 DIRECTORY_MODE: Final = 0o755
 _UNFINISHED_MODE: Final = 0o300
 """The mode of a new directory. It tells one that a crash has left without its group and mode from any other."""
+_UNLISTABLE_MODE: Final = 0o311
+"""It excludes the owner too, because an application may switch to that user. Its mount is read-only, so it cannot
+change the mode.
+"""
 NO_SPACE_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.ENOMEM})
 """The error numbers that mean that the volume is full."""
 _CREATE_FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -107,6 +111,12 @@ def make_directories(path: str, group: int | None = None) -> None:
         make_directory(path, group)
     elif os.stat(path).st_mode & 0o777 == _UNFINISHED_MODE:
         _finish_directory(path, group)
+
+
+def make_unlistable_directory(path: str) -> None:
+    """Create a directory unless it exists, and let every user pass through it, but none list it."""
+    make_directories(path)
+    os.chmod(path, _UNLISTABLE_MODE | os.stat(path).st_mode & stat.S_ISGID)
 
 
 def link_or_copy(old: str, new: str, group: int | None) -> None:

@@ -83,6 +83,8 @@ class Settings:
     """What replaces the pod's Kubernetes Secrets, or None. `render` includes its rules."""
     restricted_containers: tuple[str, ...] = ()
     """From SAFE_REPLACE_RESTRICTED: the containers whose replaced variables get `file_mode` and `file_group`."""
+    hidden_name: str = ""
+    """From SAFE_REPLACE_HIDDEN_NAME: the name of the directory with each container's replaced variables."""
     holds: bool = False
     """Whether `verify` has `hold=yes`. The webhook passes that as SAFE_HOLD."""
     verify_route: routes.Route = routes.LOOPBACK
@@ -203,6 +205,13 @@ def _parse_replacement(text: str, rules: tuple[RenderRule, ...]) -> tuple[Replac
     return replaced, rules + added
 
 
+def _read_hidden_name(env: Mapping[str, str]) -> str:
+    name = env.get(replacement.HIDDEN_NAME_VARIABLE, "")
+    if name and not names.is_namespace(name):
+        raise VariableError(replacement.HIDDEN_NAME_VARIABLE, " is not what the webhook writes")
+    return name
+
+
 def _parse_notify(text: str) -> NotifyRule | None:
     try:
         return notify_rule.parse(text)
@@ -312,6 +321,7 @@ def load(env: Mapping[str, str], mode: str = "") -> Settings:
         followed=_read_flag(env, "SAFE_SIDECAR_FOLLOWS"),
         replaced=replaced,
         restricted_containers=_split_list(env.get(replacement.RESTRICTED_VARIABLE, "")),
+        hidden_name=_read_hidden_name(env),
         holds=holds,
         verify_route=_read_route(env),
         watches_reads=mode == "run" and isinstance(verify, VerifyRule) and not env.get("SAFE_NOTIFY", "").strip(),

@@ -4,8 +4,12 @@ The sidecar then works in a volume of its own, of which each container mounts on
 
     all/                 SAFE_TARGET, which no application mounts
     volumes/NAME/        the files of the pod's volume NAME
-    variables/NAME/      the launcher, and the variables of the container NAME
+    variables/NAME/      the launcher of the container NAME, and its variables in ..hidden/HIDDEN_NAME/
     started/NAME/        the variables that the container NAME started with, saved by the launcher
+
+The launcher runs as the container's user, whom the image may choose, so no mode can keep other users from the
+variables. Instead, nobody can list `..hidden`, and the random *hidden name* is only in the `env` of the container and
+of the sidecar. As with a Secret, a process that lacks the container's environment cannot get the values.
 
 All secrets have full names here.
 """
@@ -17,8 +21,10 @@ from typing import Any, Final, NamedTuple
 from raftsafe.sidecar.wire import names
 
 VARIABLE: Final = "SAFE_REPLACE"
+HIDDEN_NAME_VARIABLE: Final = "SAFE_REPLACE_HIDDEN_NAME"
+"""Has the hidden name. Without it, the variables are beside the launcher."""
 RESTRICTED_VARIABLE: Final = "SAFE_REPLACE_RESTRICTED"
-"""Lists the containers whose variables get restricted_mode()."""
+"""Lists the containers whose variables get SAFE_FILE_MODE and SAFE_FILE_GROUP."""
 ARGUMENT: Final = "--replace-secrets"
 """Follows the mode on the sidecar's command line. A sidecar that would ignore VARIABLE rejects it, so that its pod does
 not start with empty directories.
@@ -27,6 +33,7 @@ TARGET: Final = "all"
 VOLUMES: Final = "volumes"
 VARIABLES: Final = "variables"
 STARTED: Final = "started"
+HIDDEN: Final = "..hidden"
 VALUES_FILE: Final = "values"
 """The file with a container's variables; see install/images/safe-env.c."""
 
@@ -122,14 +129,10 @@ def volume_directory(target: str, volume: str) -> str:
     return f"{target.rpartition('/')[0]}/{VOLUMES}/{volume}"
 
 
-def restricted_mode(file_mode: int) -> int:
-    """Return the mode of a restricted container's variables: SAFE_FILE_MODE, unless every user could read them."""
-    return 0o400 if file_mode & 0o004 else file_mode
-
-
-def variables_directory(target: str, container: str) -> str:
-    """Return the directory with a container's launcher and variables. `target` is SAFE_TARGET."""
-    return f"{target.rpartition('/')[0]}/{VARIABLES}/{container}"
+def variables_directory(target: str, container: str, hidden_name: str = "") -> str:
+    """Return the directory with a container's launcher, or the hidden one inside it. `target` is SAFE_TARGET."""
+    mounted = f"{target.rpartition('/')[0]}/{VARIABLES}/{container}"
+    return f"{mounted}/{HIDDEN}/{hidden_name}" if hidden_name else mounted
 
 
 def is_volume_path(path: str) -> bool:

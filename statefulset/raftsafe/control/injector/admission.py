@@ -123,7 +123,7 @@ def review(
     namespace = request.get("namespace") or "default"
     try:
         if request.get("operation") == "CREATE" and namespace not in SYSTEM_NAMESPACES | {own_namespace}:
-            response |= _injection_response(request["object"], namespace, injector, policies)
+            response |= _injection_response(request["object"], namespace, injector, policies, request["uid"])
     except PodDenied as denied:
         return deny(body, str(denied))
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
@@ -249,12 +249,12 @@ def _denial_warning(cause: str) -> str:
 
 
 def _injection_response(
-    pod: Mapping[str, Any], namespace: str, injector: InjectorSettings, policies: Policies
+    pod: Mapping[str, Any], namespace: str, injector: InjectorSettings, policies: Policies, request_uid: str
 ) -> dict[str, Any]:
     """Return the response fields with the pod's patch and warnings, or {} if it does not ask for injection. Raises
     PodDenied.
     """
-    operations, messages, _ = inject(pod, namespace, injector, policies)
+    operations, messages, _ = inject(pod, namespace, injector, policies, request_uid)
     fields: dict[str, Any] = {}
     if operations:
         fields = {"patchType": "JSONPatch", "patch": base64.b64encode(json.dumps(operations).encode()).decode()}
@@ -263,22 +263,26 @@ def _injection_response(
     return fields
 
 
-def inject(pod: Mapping[str, Any], namespace: str, injector: InjectorSettings, policies: Policies) -> Injection:
-    """Decide about a pod, for the webhook and for `safe doctor`. Raises PodDenied."""
+def inject(
+    pod: Mapping[str, Any], namespace: str, injector: InjectorSettings, policies: Policies, request_uid: str = ""
+) -> Injection:
+    """Decide about a pod, for the webhook and for `safe doctor`. Only a forecast may omit the UID. Raises PodDenied."""
     metadata = pod.get("metadata") or {}
     annotations = metadata.get("annotations") or {}
     if not asks_for_injection(metadata.get("labels") or {}, annotations):
         return Injection([], [])
     given = {**pod, "metadata": metadata}
     completed = implied.with_restart(given)
-    injection = _patch_and_warnings(completed, namespace, injector, policies)
+    injection = _patch_and_warnings(completed, namespace, injector, policies, request_uid)
     if injection.options is None or completed is given:
         return injection
     implied_operations = set_metadata(given, "annotations", completed["metadata"]["annotations"])
     return injection._replace(operations=injection.operations + implied_operations)
 
 
-def _patch_and_warnings(pod: pods.Pod, namespace: str, injector: InjectorSettings, policies: Policies) -> Injection:
+def _patch_and_warnings(
+    pod: pods.Pod, namespace: str, injector: InjectorSettings, policies: Policies, request_uid: str
+) -> Injection:
     """Return the patch and the warnings, starting with those about missing files. Raises PodDenied."""
     annotations = pod["metadata"].get("annotations") or {}
     translated = vault.translate(annotations, namespace, _first_user(pod), injector.vault_json)
@@ -293,7 +297,7 @@ def _patch_and_warnings(pod: pods.Pod, namespace: str, injector: InjectorSetting
         template_warnings = []  # the existing sidecar has its own settings
     options = dataclasses.replace(options, custom_image=injector.custom_image, policies=policies)
     ordered = gate.directly_after_sidecar(pod)
-    rewritten, options, replacement_warnings = rewrite.rewrite(ordered, options, namespace)
+    rewritten, options, replacement_warnings = rewrite.rewrite(ordered, options, namespace, request_uid)
     rewritten = restored.without_restored_files(rewritten)
     injection = patch(rewritten, options, injector)  # also validates the options
     if mistake := next(mistakes.find(rewritten, options, namespace), ""):

@@ -21,11 +21,13 @@ _SIDECAR_DIRECTORIES: Final = (
     pods.FILES_PATH,
     *(f"{REPLACED_PATH}/{name}" for name in (replacement.TARGET, replacement.VOLUMES, replacement.VARIABLES)),
 )
-_CLEANUP_SCRIPT: Final = """\
-import os, shutil, sys
+_CLEANUP_SCRIPT: Final = f"""\
+import glob, os, shutil, sys
 done, *directories = sys.argv[1:]
 if not os.path.exists(done):
     for directory in filter(os.path.exists, directories):
+        for unlistable in glob.glob(directory + "/*/{replacement.HIDDEN}"):
+            os.chmod(unlistable, 0o700)
         shutil.rmtree(directory)
     os.mkdir(done)
 """

@@ -15,6 +15,9 @@
  * variable of a secret, and `POSITION NAME` and a NUL where the pod's spec overrides one, ordered by position. --start
  * is for the container's command, and saves a copy. --exec is for its probes and hooks, and reads that copy.
  *
+ * If the variable HIDDEN_NAME is set, that file is in DIRECTORY/variables/..hidden/$HIDDEN_NAME instead, where other
+ * users cannot find it. Neither the command nor a message gets that name, and only its owner can read the copy.
+ *
  * A DIRECTORY that ends in `/.` marks a liveness probe too. Such a probe passes if its command is not installed. Without
  * the launcher, the runtime could not start it, and the kubelet would ignore it instead of killing the container.
  *
@@ -35,6 +38,7 @@
 
 #define MARKER "RAFTSAFE_KEEP_"
 #define SHADOW MARKER "0_"
+#define HIDDEN_NAME MARKER "0_HIDDEN_NAME"
 #define PLACEHOLDER_START "<raftsafe:"
 #define PLACEHOLDER_END ":raftsafe>"
 #define OWN "RAFTSAFE_OWN_VARIABLES" /* each name is followed by =, which no name contains */
@@ -121,21 +125,21 @@ static char *after(char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) ? NULL : text + strlen(prefix);
 }
 
-/* Reads a file of records, each of which ends with a NUL. */
-static struct text read_records(const char *path)
+/* Reads a file of records, each of which ends with a NUL. Messages call it `title`. */
+static struct text read_records(const char *path, const char *title)
 {
     struct text records = {0};
     char block[4096];
     ssize_t size;
     int file = open(path, O_RDONLY | O_CLOEXEC);
     if (file < 0)
-        fail(125, path, join(strerror(errno), errno == ENOENT ? "; `safe doctor` names the missing secret or key" : ""));
+        fail(125, title, join(strerror(errno), errno == ENOENT ? "; `safe doctor` names the missing secret or key" : ""));
     while ((size = read(file, block, sizeof block)) > 0)
         append(&records, block, size);
     if (size < 0)
-        fail(125, path, strerror(errno));
+        fail(125, title, strerror(errno));
     if (records.size && records.bytes[records.size - 1])
-        fail(125, path, "it does not hold variables");
+        fail(125, title, "it does not hold variables");
     return records;
 }
 
@@ -360,7 +364,8 @@ static int is_from_this_run(const char *path)
 
 static void set_from_file(const char *path, int is_start)
 {
-    struct text variables = read_records(!is_start && is_from_this_run(COPY) ? COPY : path);
+    const char *source = !is_start && is_from_this_run(COPY) ? COPY : path;
+    struct text variables = read_records(source, source);
     if (is_start && !access(dirname(join(COPY, "")), F_OK))
         save(COPY, variables);
 
@@ -381,12 +386,14 @@ static void set_from_file(const char *path, int is_start)
 
 static void replace_secrets(const char *directory, int is_start, char **command)
 {
-    char *current = join(directory, "/variables/values"), *saved = join(directory, "/started/values");
-    struct text records = read_records(!is_start && is_from_this_run(saved) ? saved : current);
+    char *title = join(directory, "/variables/values"), *saved = join(directory, "/started/values");
+    char *hidden = getenv(HIDDEN_NAME);
+    char *current = hidden ? join(join(directory, "/variables/..hidden/"), join(hidden, "/values")) : title;
+    struct text records = !is_start && is_from_this_run(saved) ? read_records(saved, saved) : read_records(current, title);
     if (is_start)
         save(saved, records);
 
-    index_definitions(current, records);
+    index_definitions(title, records);
     char *list = getenv(SHADOW "SHADOWS");
     int has_shadows = list != NULL;
     size_t listed = has_shadows ? index_shadows(list) : 0;

@@ -101,9 +101,3 @@ async def test_file_mode_applies_to_the_variables_of_the_listed_containers(tmp_p
     Pod(tmp_path, SAFE_FILE_MODE="0400", SAFE_REPLACE_RESTRICTED="web")
     modes = [(tmp_path / "variables" / name / "values").stat().st_mode & 0o777 for name in ("web", "worker")]
     assert modes == [0o400, 0o444]
-
-
-async def test_the_variables_of_a_listed_container_are_never_world_readable(tmp_path):
-    Pod(tmp_path, SAFE_REPLACE_RESTRICTED="web")
-    modes = [(tmp_path / "variables" / name / "values").stat().st_mode & 0o777 for name in ("web", "worker")]
-    assert modes == [0o400, 0o444]

@@ -52,6 +52,12 @@ def as_text(fields):
 
 
 def launch(programs, directory, mode, command, values):
+    """Run the launcher. If `values` name a hidden directory, that leads to the file of write_values()."""
+    if name := values.get("RAFTSAFE_KEEP_0_HIDDEN_NAME"):
+        hidden = directory / replacement.VARIABLES / replacement.HIDDEN / name
+        if not hidden.exists():
+            hidden.parent.mkdir(exist_ok=True)
+            hidden.symlink_to("..")
     done = subprocess.run([programs[0], mode, directory, *command], env=values, capture_output=True, check=False)
     assert (done.returncode, done.stderr) == (0, b"")
     return done.stdout

@@ -1,6 +1,7 @@
 """What a cluster backup takes from an injected pod, and what becomes of the restored pod."""
 
 import dataclasses
+import os
 import subprocess
 import sys
 
@@ -102,14 +103,17 @@ def test_cleanup_imports_nothing_from_its_working_directory(tmp_path):
 def test_restored_files_are_deleted_once_in_each_pod(tmp_path):
     created = injected(velero.restored(injected(web(replacing("db"))), ("raftsafe", "raftsafe-replaced")))
     _, *words = container(created, "raftsafe-cleanup")["command"]
-    directories = ("volume/files", "replaced/all", "replaced/volumes/tls", "replaced/variables/web")
+    directories = ("volume/files", "replaced/all", "replaced/volumes/tls", "replaced/variables/web/..hidden/a")
+    # Like the cleanup's container, the script must not override permissions.
+    limited = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"] if os.geteuid() == 0 else []
 
     def files_after_start(uid):
         for directory in directories:
             (tmp_path / directory).mkdir(parents=True, exist_ok=True)
             (tmp_path / directory / "value").touch()
+        (tmp_path / directories[-1]).parent.chmod(0o311)
         arguments = [word.replace("/run/raftsafe", str(tmp_path)).replace("$(POD_UID)", uid) for word in words]
-        subprocess.run([sys.executable, *arguments], check=True)
-        return len(list(tmp_path.rglob("value")))
+        subprocess.run([*limited, sys.executable, *arguments], check=True)
+        return sum((tmp_path / directory / "value").exists() for directory in directories)
 
     assert [files_after_start(uid) for uid in ("first", "first", "second")] == [0, len(directories), 0]

@@ -2,8 +2,10 @@
 
 import pytest
 
+from raftsafe.control.injector import pods
+
 from ....e2e.charts.manifests import from_key, replacing
-from .webhook import ask, env, injected, pod
+from .webhook import ask, denial, env, injected, patched, pod
 
 HARDENED = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"], "add": ["NET_BIND_SERVICE"]}}
 
@@ -13,52 +15,60 @@ def web(annotations, context, pod_context=None):
     return pod(annotations, containers=[container | {"securityContext": context}], securityContext=pod_context or {})
 
 
-@pytest.mark.parametrize(
-    ("settings", "context", "pod_context", "applies"),
-    [
-        ({"file-mode": "0400"}, {"runAsUser": 0}, {}, True),
-        ({"file-mode": "0400"}, {"runAsUser": 0, **HARDENED}, {}, False),
-        ({"file-mode": "0400"}, {}, {"runAsUser": 1000}, True),
-        ({"file-mode": "0400"}, {"runAsUser": 1001}, {"runAsUser": 1000, "fsGroup": 5}, False),
-        ({"file-mode": "0400", "user": "33"}, {}, {}, False),
-        ({"file-mode": "0400", "user": "33"}, {"runAsUser": 33}, {}, True),
-        ({"file-mode": "0440"}, {}, {"fsGroup": 5}, True),
-        ({"file-mode": "0440"}, {"runAsGroup": 6}, {"runAsGroup": 5}, False),
-        ({"file-mode": "0440", "file-group": "7"}, {}, {"supplementalGroups": [7]}, True),
-    ],
-)
-def test_file_mode_applies_to_variables_only_if_the_container_still_starts(settings, context, pod_context, applies):
-    asked = web(replacing("db", **settings), context, pod_context)
-    created = injected(asked)
-    assert env(created["spec"]["initContainers"][0])["SAFE_REPLACE_RESTRICTED"] == ("web" if applies else "")
-    assert ("can read its replaced variables" in str(ask(asked).get("warnings"))) != applies
+def hidden_names(created):
+    entries = (entry for each in pods.containers(created) for entry in each.get("env", ()))
+    return [entry["value"] for entry in entries if entry["name"].endswith("_HIDDEN_NAME")]
+
+
+@pytest.mark.parametrize("mode", ["native", "classic", "init"])
+def test_each_pod_gets_its_own_hidden_name_and_keeps_it(mode):
+    asked = web(replacing("db", mode=mode), {})
+    first, second = (patched(asked, ask(asked, uid=uid)) for uid in ("first", "second"))
+    assert len(set(hidden_names(first))) == 1 and len(hidden_names(first)) == 2 + (mode == "classic")
+    assert hidden_names(first) != hidden_names(second)
+    assert patched(first, ask(first, uid="again")) == first
+    assert hidden_names(patched(first, ask(first, "restored", uid="again"))) == hidden_names(first)
+
+
+def test_a_container_that_another_webhook_adds_gets_the_pods_hidden_name():
+    created = injected(pod(replacing("db", secrets="other")))
+    (name,) = hidden_names(created)
+    created["spec"]["containers"] += [web({}, {})["spec"]["containers"][0] | {"name": "added"}]
+    assert hidden_names(patched(created, ask(created, uid="again"))) == [name, name]
+
+
+def test_a_pod_from_an_older_webhook_keeps_its_settings():
+    created = injected(web(replacing("db", **{"file-mode": "0400"}), {"runAsUser": 0}))
+    for each in pods.containers(created):
+        if "env" in each:
+            each["env"] = [entry for entry in each["env"] if not entry["name"].endswith("_HIDDEN_NAME")]
+    created["spec"]["initContainers"][0]["env"].append({"name": "SAFE_REPLACE_RESTRICTED", "value": "web"})
     assert injected(created) == created
 
 
+def test_a_hidden_name_that_is_a_path_is_denied():
+    created = injected(web(replacing("db"), {}))
+    for entry in created["spec"]["initContainers"][0]["env"]:
+        if entry["name"] == "SAFE_REPLACE_HIDDEN_NAME":
+            entry["value"] = "../other"
+    assert "SAFE_REPLACE_HIDDEN_NAME" in denial(created)
+
+
 @pytest.mark.parametrize(
-    ("context", "pod_context", "is_restricted"),
+    ("settings", "pod_context", "applies"),
     [
-        ({"runAsUser": 0}, {}, True),
-        ({}, {"runAsUser": 1000}, True),
-        ({}, {}, False),
-        ({"runAsUser": 0, **HARDENED}, {}, False),
-        ({"runAsUser": 1001}, {"runAsUser": 1000, "fsGroup": 5}, False),
+        ({}, {"fsGroup": 5}, False),
+        ({"file-mode": "0400"}, {"fsGroup": 5}, False),
+        ({"file-mode": "0440"}, {"runAsGroup": 5}, False),
+        ({"file-mode": "0440"}, {"fsGroup": 5}, True),
+        ({"file-mode": "0440", "file-group": "5"}, {"fsGroup": 5}, True),
+        ({"file-mode": "0440", "file-group": "7"}, {"fsGroup": 5, "supplementalGroups": [7]}, False),
     ],
 )
-def test_by_default_variables_are_private_if_the_container_still_starts(context, pod_context, is_restricted):
-    asked = web(replacing("db"), context, pod_context)
-    created = injected(asked)
-    assert env(created["spec"]["initContainers"][0]).get("SAFE_REPLACE_RESTRICTED") == (
-        "web" if is_restricted else None
-    )
-    assert "warnings" not in ask(asked) and injected(created) == created
-
-
-@pytest.mark.parametrize("settings", [{}, {"file-mode": "0400"}])
-def test_a_container_still_starts_if_a_later_webhook_changes_its_user(settings):
-    created = injected(web(replacing("db", **settings), {"runAsUser": 0}))
-    created["spec"]["containers"][0]["securityContext"]["runAsUser"] = 1000
-    assert env(injected(created)["spec"]["initContainers"][0])["SAFE_REPLACE_RESTRICTED"] == ""
+def test_file_mode_applies_to_variables_only_with_the_fs_group(settings, pod_context, applies):
+    created = injected(web(replacing("db", **settings), {}, pod_context))
+    assert env(created["spec"]["initContainers"][0]).get("SAFE_REPLACE_RESTRICTED") == ("web" if applies else None)
+    assert injected(created) == created
 
 
 @pytest.mark.parametrize(

@@ -20,10 +20,12 @@ def pod(annotations: dict[str, str] | None = None, **spec: Any) -> dict[str, Any
     return {"metadata": {"generateName": "web-", "annotations": given}, "spec": base | spec}
 
 
-def ask(what: dict[str, Any], namespace: str = "shop", operation: str = "CREATE", policies=None) -> dict[str, Any]:
+def ask(
+    what: dict[str, Any], namespace: str = "shop", operation: str = "CREATE", policies=None, uid="u-1"
+) -> dict[str, Any]:
     """Return the webhook's response. The request and the response both go through JSON."""
     request = {
-        "uid": "u-1",
+        "uid": uid,
         "kind": {"group": "", "version": "v1", "kind": "Pod"},
         "operation": operation,
         "namespace": namespace,
@@ -31,7 +33,7 @@ def ask(what: dict[str, Any], namespace: str = "shop", operation: str = "CREATE"
     }
     body = {"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request}
     answer = json.loads(json.dumps(review(json.loads(json.dumps(body)), INJECTOR, "raftsafe", policies)))
-    assert answer["response"]["uid"] == "u-1"
+    assert answer["response"]["uid"] == uid
     response: dict[str, Any] = answer["response"]
     return response
 

@@ -39,6 +39,8 @@ FIRST_ENV_POSITION: Final = 100_000
 COMMAND_POSITION: Final = 2 * FIRST_ENV_POSITION
 """The position of the command and its arguments, which see the final variables."""
 MARKER: Final = "RAFTSAFE_KEEP_"
+_HIDDEN_NAME: Final = f"{MARKER}0_HIDDEN_NAME"
+"""Tells the launcher where the variables are (access.py). It is named like a marker, so every launcher removes it."""
 _MARKED: Final = re.compile(f"{MARKER}[0-9]")
 _PLACEHOLDER: Final = re.compile(
     r"<raftsafe:[0-9]+:(?>(?!<raftsafe:)[^=])*+=(\$\((?>(?!<raftsafe:)[^)])*+\)):raftsafe>"
@@ -48,7 +50,9 @@ _LIVENESS_LAUNCHER: Final = (*PROBE_LAUNCHER[:-1], f"{LAUNCHER_DIRECTORY}/.")
 """The `/.` marks a liveness probe for the launcher."""
 
 
-def rewrite(container: Container, replaced: Mapping[str, str], options: Options) -> tuple[MutableDocument, Variables]:
+def rewrite(
+    container: Container, replaced: Mapping[str, str], options: Options, hidden_name: str
+) -> tuple[MutableDocument, Variables]:
     """Return the container without its references, and their sources, which are empty if it has none.
 
     `replaced` maps each Secret to the full name of the store's secret. Call commands.check() first. Raises PodDenied.
@@ -63,6 +67,8 @@ def rewrite(container: Container, replaced: Mapping[str, str], options: Options)
     command = commands.command_of(container, options)
     assert command is not None
     words = (*command, *(container.get("args") or ()))
+    if hidden_name:
+        env.append({"name": _HIDDEN_NAME, "value": hidden_name})
     env += shadows.finish(words, COMMAND_POSITION, sources.may_be_secret)
     _set_list(rewritten, "envFrom", env_from)
     _set_list(rewritten, "env", env)

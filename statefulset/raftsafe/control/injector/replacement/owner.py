@@ -101,7 +101,7 @@ def _unreadable(
     shares_group_0 = 0 in (pods.security_context(pod).get("supplementalGroups") or ())
     for container, modes in _restricted_files(pod, replaced):
         container_user = pods.user(pod, container)
-        overrides = overrides_permissions(container)
+        overrides = _overrides_permissions(container)
         is_plain_root = _may_be_root(pod, container) and not overrides
         # A user gets group 0 if the image does not list it.
         is_in_group_0 = shares_group_0 or not pods.security_setting(pod, container, "runAsGroup")
@@ -159,7 +159,7 @@ def _may_be_root(pod: Pod, container: Container) -> bool:
     return user == 0 or (user is None and not pods.security_setting(pod, container, "runAsNonRoot"))
 
 
-def overrides_permissions(container: Container) -> bool:
+def _overrides_permissions(container: Container) -> bool:
     """Return whether root keeps a capability in this container with which it can read any file."""
     context = container.get("securityContext") or {}
     added, dropped = (

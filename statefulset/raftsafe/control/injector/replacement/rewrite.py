@@ -17,9 +17,9 @@ from raftsafe.control.injector.annotations import PREFIX, REPLACE_SECRETS, Optio
 from raftsafe.control.injector.entrypoint import ANY_CONTAINER
 from raftsafe.control.injector.pods import REPLACED_VOLUME, Pod
 from raftsafe.control.injector.replacement import (
+    access,
     differences,
     environment,
-    file_mode,
     owner,
     secret_names,
     stand_ins,
@@ -41,7 +41,7 @@ class Rewritten(NamedTuple):
     warnings: list[str]
 
 
-def rewrite(pod: Pod, options: Options, namespace: str) -> Rewritten:
+def rewrite(pod: Pod, options: Options, namespace: str, request_uid: str) -> Rewritten:
     """Return the pod without its references, and the options that tell the sidecar about them. Raises PodDenied."""
     if not options.replace_secrets:
         return Rewritten(pod, options, [])
@@ -62,7 +62,8 @@ def rewrite(pod: Pod, options: Options, namespace: str) -> Rewritten:
         added = {name: volume for name, volume in found.items() if name not in earlier.volumes}
         warnings += owner.warnings(draft, added, owner.of_sidecar(sidecar, options))
         options = _for_added_containers(draft, earlier, replaced, options)
-    containers = _rewrite_containers(draft, replaced, found, options)
+    hidden_name = access.hidden_name(pod, request_uid)
+    containers = _rewrite_containers(draft, replaced, found, options, hidden_name)
     for container in pods.containers(draft):
         warnings += environment.warnings(container, containers.get(container["name"], ()))
     if sidecar and not earlier:
@@ -74,8 +75,7 @@ def rewrite(pod: Pod, options: Options, namespace: str) -> Rewritten:
     private = tuple(secret for secret in dict.fromkeys(replaced.values()) if secret not in shared)
     plan = Replacement(pods.FILES_PATH, private, found, containers)
     warnings += differences.warnings(pod, plan, options, namespace)
-    warnings += file_mode.warnings(draft, containers, options)
-    settings = _sidecar_settings(plan, earlier, options) | file_mode.settings(draft, containers, options)
+    settings = _sidecar_settings(plan, earlier, options) | access.settings(draft, containers, options, hidden_name)
     _update_sidecar(draft, settings)
     return Rewritten(draft, dataclasses.replace(options, environment={**options.environment, **settings}), warnings)
 
@@ -118,7 +118,7 @@ def _for_added_containers(draft: Pod, earlier: Replacement, replaced: Mapping[st
 
 
 def _rewrite_containers(
-    draft: MutableDocument, replaced: Mapping[str, str], found: Mapping[str, Volume], options: Options
+    draft: MutableDocument, replaced: Mapping[str, str], found: Mapping[str, Volume], options: Options, hidden_name: str
 ) -> dict[str, Variables]:
     """Rewrite the draft's containers, and return the sources of those that get variables. Raises PodDenied."""
     after_sidecar = {container["name"] for container in pods.targets(draft, ())}
@@ -127,7 +127,7 @@ def _rewrite_containers(
     sources_by_container = {}
     for containers in (draft["spec"].get("initContainers") or [], draft["spec"].get("containers") or []):
         for position, container in enumerate(containers):
-            rewritten, sources = environment.rewrite(container, replaced, options)
+            rewritten, sources = environment.rewrite(container, replaced, options, hidden_name)
             volumes.rewrite_mounts(rewritten, found)
             if rewritten != container and container["name"] not in after_sidecar:
                 raise PodDenied(
