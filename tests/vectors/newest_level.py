@@ -73,6 +73,7 @@ def command_stories() -> dict[str, CommandRecorder]:
         "canaries of the previous level": upgrade_story(),
         "verified secrets": verified_story(),
         "preserved versions": preserved_story(),
+        "tentative puts": tentative_story(),
         "every stored name": names_story(),
     }
 
@@ -186,6 +187,24 @@ def preserved_story() -> CommandRecorder:
     log.apply(commands.Rollback, name="demo/db", to=15)
     log.apply(commands.Rollback, name="demo/db", to=1)  # rejected
     log.apply(commands.Rollback, name="demo/db", to=2)
+    return log
+
+
+def tentative_story() -> CommandRecorder:
+    """One request ID is refused for each reason, is then accepted, and at last gets that result again."""
+    log = CommandRecorder()
+    log.apply(commands.Put, **put_fields("db", based_on=0))
+    index = log.store.get("demo/db").index
+    rid = b"the same request"
+    log.apply(commands.Put, **put_fields("db", rid=rid, based_on=0))  # rejected
+    log.apply(commands.Put, **put_fields("db", rid=rid, based_on=index - 1))  # rejected
+    log.apply(commands.Put, **put_fields("missing", rid=rid, based_on=index))  # rejected
+    log.apply(commands.Put, **put_fields("db", rid=rid, based_on=index, if_version=9))  # rejected
+    log.apply(commands.NoteVerified, names=("demo/db",), verified=True)
+    log.apply(commands.Put, **put_fields("db", rid=rid, based_on=index))  # rejected
+    log.apply(commands.NoteVerified, names=("demo/db",), verified=False)
+    log.apply(commands.Put, **put_fields("db", rid=rid, based_on=index, attributes=EXEMPT))
+    log.apply(commands.Put, **put_fields("db", rid=rid, based_on=index))
     return log
 
 

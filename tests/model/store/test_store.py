@@ -415,6 +415,19 @@ class NewestStoreMachine(StoreMachine):
         self.run(c.NoteVerified(names=(name,), verified=verified, **self.common(t)))
         assert self.store.get(name) == (old and replace(old, verified=verified))
 
+    @rule(pick=PICKS, t=TIMES, late=LATE)
+    def put_tentatively(self, pick: int, t: int, late: int) -> None:
+        """It is written only over the record that it is based on, and a refusal does not use up its request ID."""
+        name = self.name(pick)
+        old = self.store.get(name)
+        index = 0 if old is None else old.index
+        content = {"fields": (("k", 1),), "generation": 1, "write_id": b"t%d" % len(self.sent), "sealed": b"s"}
+        put = c.Put(name=name, based_on=abs(index - late), **content, **self.common(t))
+        self.run(put)
+        is_written = self.store.get(name) is not old
+        assert is_written == (self.store.answered(put.rid) is not None)
+        assert not (is_written and (late or (old is not None and old.verified)))
+
     @invariant()
     def a_version_keeps_its_verdict(self) -> None:
         for record in self.store.list(limit=1000):

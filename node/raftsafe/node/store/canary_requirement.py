@@ -65,8 +65,8 @@ def built_from(record: Record | None, put: c.Put) -> c.Put:
 def is_missed(old: Record | None, put: c.Put) -> bool:
     """Return whether the put has no canary, and its node may not have known that the secret requires one.
 
-    A plain put does not wait until its node is current, and `if_version` proves nothing, because the protection begins
-    without a new version. A batch needs no such check, because its node was current after the request had arrived.
+    `if_version` and `based_on` prove nothing, because the protection can begin without a new version or index. A batch
+    needs no such check, because its node was current after the request had arrived.
     """
     return is_protected(old) and not (put.canary or put.no_canary or put.if_index)
 

@@ -176,6 +176,9 @@ class Put(_Named, frozen=True, kw_only=True, omit_defaults=True, tag="put"):
     """Without this or `restore`, a put whose attributes have no `always_canary` keeps the current one."""
     preserves: Annotated[bool, since_level(Level.PLANS)] = False
     """The history keeps this version, and those that it replaces, beyond its limit (preserved.py)."""
+    based_on: Annotated[Count | None, since_level(Level.PLANS)] = None
+    """Makes the put *tentative*: its node has decided from a copy that may be behind, in which the secret had this
+    `Record.index`, or 0 without a record. Unlike `if_index`, it does not prove that the put needs no canary."""
 
     def __post_init__(self) -> None:
         """Reject contradictory options, and sort fields and grants. The conditions skip the work for the common put."""

@@ -85,7 +85,8 @@ class Store:
 
     def apply(self, index: int, command: bytes) -> bytes:
         """Apply the command at log position `index`, and return its msgpack result. A retry gets the first result
-        again.
+        again. Only the refusal of a tentative put is not remembered, so that its node can decide again under the same
+        request ID.
 
         A refusal is {"ok": False, "code", "message", "hint"}. A success is {"ok": True, "name", "version", "index"},
         where "index" is that of the secret's last change, which is an older one if nothing changed. In addition:
@@ -94,8 +95,8 @@ class Store:
         - reseal has no name, and the number of replaced values as "version".
         - batch has no name, version 0, and "changed": (name, version, created|updated|changed) for each secret.
         - note_verified has the same keys as batch.
-        - put can have "window_cleared", "untried" if its canary was skipped, and "pruned" if older versions were
-          dropped.
+        - put can have "window_cleared", "untried" if its canary was skipped, "pruned" if older versions were
+          dropped, and "tentative" if it has `based_on`.
         - From level CHANGE_RULES, results have the keys of effects.py.
 
         Raises Fatal if `index` is not above the last one, or if the bytes are not a command.
@@ -119,7 +120,8 @@ class Store:
             outcome = decide(state, parsed, index, limits)
             result = outcome.result
             self._apply_outcome(outcome, index)
-            answered.put(index, parsed.rid, result)
+            if outcome.records or type(parsed) is not Put or parsed.based_on is None:
+                answered.put(index, parsed.rid, result)
         # A retry changes nothing, but its log entry may hold the value of a secret that was purged since.
         elif self._names_purged_secret(parsed):
             self.erased = index

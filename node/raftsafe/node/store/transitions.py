@@ -49,9 +49,7 @@ def decide(state: State, command: c.Command, index: int, limits: Limits) -> Outc
     """Return the outcome of `command` at log position `index`. A refusal becomes a result, and is never raised."""
     try:
         if type(command) is c.Put:  # the common case, so it is tested first
-            check_not_retired(state, command.generation)
-            canary_requirement.check_not_missed(state.get(command.name), command)
-            return _decide_single(state, command, index, limits)
+            return _decide_put(state, command, index, limits)
         if isinstance(command, c.AddKey):
             return add_key(state, command, index, limits)
         if isinstance(command, c.ReplaceKey):
@@ -77,6 +75,18 @@ def decide(state: State, command: c.Command, index: int, limits: Limits) -> Outc
         return Outcome(encode_refusal(error))
 
 
+def _decide_put(state: State, command: c.Put, index: int, limits: Limits) -> Outcome:
+    """Return the outcome of a put outside a batch, whose node may have been behind. Raises Rejected."""
+    check_not_retired(state, command.generation)
+    old = state.get(command.name)
+    canary_requirement.check_not_missed(old, command)
+    if command.based_on is None:
+        return _decide_single(state, command, index, limits)
+    if command.based_on != (0 if old is None else old.index):
+        raise refusal("conflict", f"{command.name} was changed meanwhile", "send it again")
+    return _decide_single(state, command, index, limits, tentative=True)
+
+
 def rehearse(draft: Draft, prunable_bytes: Counter[str], command: c.Single | c.Batch, limits: Limits) -> bytes:
     """Return the result that `command` would get, for a dry run.
 
@@ -96,7 +106,7 @@ def rehearse(draft: Draft, prunable_bytes: Counter[str], command: c.Single | c.B
     return outcome.result
 
 
-def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -> Outcome:
+def _decide_single(state: View, command: c.Single, index: int, limits: Limits, **notes: Any) -> Outcome:
     """Return the outcome of a command about one secret, after the store's limit and the quota. Raises Rejected."""
     old = state.get(command.name)
     record = _waiting_for_applier(state, old, _record_after(state, command, index, limits), command)
@@ -106,8 +116,7 @@ def _decide_single(state: View, command: c.Single, index: int, limits: Limits) -
         return Outcome(encode_success(record.name, record.version, record.index))
     _check_weight(state, old, record, limits)
     if not state.quotas and _is_plain_put(old, record, command):  # the common case, which has nothing to report
-        return Outcome(encode_success(record.name, record.version, index), (record,))
-    notes: dict[str, Any] = {}
+        return Outcome(encode_success(record.name, record.version, index, **notes), (record,))
     # The undo of a canary is accepted even if it exceeds a quota.
     if state.quotas and not canaries.is_undo(old, record):
         namespace = quotas.namespace_of(record.name)
