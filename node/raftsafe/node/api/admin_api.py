@@ -260,6 +260,17 @@ class AdminApi:
         """Propose a change to one secret, and return its response. Raises the store's rejection, or Retry."""
         return _to_written(await self.propose(command))
 
+    async def commit_tentative(self, put: commands.Put) -> Written:
+        """Commit a put that has `based_on`. Raises Retry, or Rejected if the caller must decide again.
+
+        That is also the case if the store repeats the result of an earlier attempt that was not tentative. That one may
+        have got a canary, which the response must mention.
+        """
+        result = await self.propose(put)
+        if result["ok"] and "tentative" not in result:
+            raise Rejected(f"an earlier attempt has written {put.name}", code="conflict", hint="send it again")
+        return _to_written(result)
+
     async def propose(self, command: commands.Command) -> dict[str, Any]:
         """Propose a command and return the store's result, even if that is a rejection. Raises Retry.
 

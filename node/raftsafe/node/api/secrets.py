@@ -25,6 +25,7 @@ from raftsafe.model.api.queries import DeleteQuery
 from raftsafe.model.api.requests import Nothing
 from raftsafe.model.attributes import NONE, ONLY_APPLIER_KEPT, WINDOW_KEPT, Attributes
 from raftsafe.model.errors import DECIDE_ANEW, Rejected, Retry
+from raftsafe.model.levels import Level
 from raftsafe.node.api import (
     always_canary,
     auth,
@@ -36,6 +37,7 @@ from raftsafe.node.api import (
     values,
 )
 from raftsafe.node.api.admin_api import AdminApi, Call
+from raftsafe.node.api.window import SLOT_BYTES
 from raftsafe.node.store import canary_requirement, commands, effects
 from raftsafe.node.store.commands import Origin
 from raftsafe.node.store.records import Record, Version
@@ -47,11 +49,47 @@ from raftsafe.node.writes.generated import fields as generated
 
 
 async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
-    """Create a secret, or replace all its fields with a new version. The value is encrypted before it is proposed."""
-    store = api.services.store
+    """Create a secret, or replace all its fields with a new version. The value is encrypted before it is proposed.
+
+    The first attempt is usually *tentative*: it does not wait for the local copy, and the store accepts it only if that
+    copy had the current record. The second one waits and has no such condition, so concurrent puts all succeed.
+    """
     origin = api.origin(call)
     await _require_update_unless_new(api, call.name, call.body.if_version, origin["rid"])
+    if _may_be_tentative(api, call) and (answer := await _put_tentatively(api, call, origin)):
+        return answer
     await api.wait_until_current()  # a copy that is behind may lack a setting that this put must keep
+    return await _attempt(api, call, origin, is_tentative=False)
+
+
+def _may_be_tentative(api: AdminApi, call: Call[requests.Put, Nothing]) -> bool:
+    """Return whether a put may skip the wait for the local copy.
+
+    A decision about a canary or an applier depends on more than the record's index, or on a second look at the record.
+    A large value must neither enter the log twice, nor stay in memory for a second attempt.
+    """
+    store = api.services.store
+    body = call.body
+    record = store.get(call.name)
+    if body.canary or body.no_canary or body.always_canary or canary_requirement.is_protected(record):
+        return False
+    return store.level >= Level.PLANS and len(call.data) < SLOT_BYTES and not (body.applier or _has_applier(record))
+
+
+async def _put_tentatively(api: AdminApi, call: Call[requests.Put, Nothing], origin: Origin) -> Written | None:
+    """Return None after any refusal, which may come from an outdated copy, and leave no trace in the audit line."""
+    body = call.body
+    try:
+        return await _attempt(api, call, origin, is_tentative=True)
+    except Rejected:
+        call.body = body
+        context.current().changes.pop(call.name, None)
+        return None
+
+
+async def _attempt(api: AdminApi, call: Call[requests.Put, Nothing], origin: Origin, *, is_tentative: bool) -> Written:
+    """Add what the put keeps or requires according to the local copy, and commit it."""
+    store = api.services.store
     record = store.get(call.name)
     call.body = always_canary.with_setting(record, call.body, store.level)
     adds_canary = always_canary.lacks_canary(record, call.body, commands.time_ms(origin))
@@ -63,7 +101,7 @@ async def put(api: AdminApi, call: Call[requests.Put, Nothing]) -> Written:
                 call.name, dict(record.fields), record.attributes, {*call.body.fields, *call.body.patterns}
             )
         call.body = _with_kept_settings(record, call.body, commands.time_ms(origin))
-    answer = await _put(api, call, origin, record, adds_canary=adds_canary)
+    answer = await _put(api, call, origin, record, adds_canary=adds_canary, is_tentative=is_tentative)
     if adds_canary and answer.version > 1:  # the retry of a put that created the secret finds a record too
         return always_canary.with_warning(answer)
     return answer
@@ -85,9 +123,15 @@ def _with_kept_settings(record: Record, body: requests.Put, now_ms: int) -> requ
 
 
 async def _put(
-    api: AdminApi, call: Call[requests.Put, Nothing], origin: Origin, record: Record | None, *, adds_canary: bool
+    api: AdminApi,
+    call: Call[requests.Put, Nothing],
+    origin: Origin,
+    record: Record | None,
+    *,
+    adds_canary: bool,
+    is_tentative: bool,
 ) -> Written:
-    """Continue `put`, once the request says whether it has a canary, as decided from `record`."""
+    """Continue `_attempt`, once the request says whether it has a canary, as decided from `record`."""
     name = call.name
     body = call.body
     if body.grants is not None:
@@ -116,8 +160,12 @@ async def _put(
     elif canary_requirement.is_protected(record):  # its value has expired
         command = canary_requirement.built_from(record, command)
     requests.check_grants(body.grants)
-    del body  # see `_commit_put`
-    answer = await _commit_put(api, call, command)
+    if is_tentative:
+        command = replace(command, based_on=0 if record is None else record.index)
+        answer = await api.commit_tentative(values.RepeatGuard(api, name).keeping_way_back(command))
+    else:
+        del body  # see `_commit_put`
+        answer = await _commit_put(api, call, command)
     return values.with_warnings(answer, warnings)
 
 
