@@ -159,9 +159,8 @@ webhooks:
       - name: member-pod
         expression: has(request.name) && request.name in ['safe-0', 'safe-1', 'safe-2', 'safe-3', 'safe-4']
 ---
-# Denies the request that gives a workload annotations that cannot work, and returns the warnings that its pods would
-# get. It receives only workloads with annotations or the label of raftsafe, and is skipped if it fails.
-# safe-control sets caBundle, and restores this object if it is deleted or modified.
+# Receives only workloads with annotations or the label of raftsafe. safe-control sets caBundle, and restores this object
+# if it is deleted or modified.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:
@@ -173,6 +172,8 @@ metadata:
   annotations:
     admissions.enforcer/disabled: "true"
 webhooks:
+  # Denies the request that gives a workload annotations that cannot work, and returns the warnings that its pods would
+  # get. It is skipped if it fails.
   - name: workloads.raftsafe.io
     admissionReviewVersions: [v1]
     clientConfig:
@@ -211,3 +212,51 @@ webhooks:
           : [workload, workload.spec.template]).exists(part, has(part.metadata) && (
           has(part.metadata.annotations) && part.metadata.annotations.exists(key, key.startsWith('raftsafe.io/'))
           || has(part.metadata.labels) && 'raftsafe.io/inject' in part.metadata.labels)))
+  # Denies the update that would send pods back to an outdated Secret unasked, as a rollback or a revert can. It is not
+  # skipped if it fails, because the running pods have the right values. `inject: "false"` needs no safe-control.
+  - name: omissions.raftsafe.io
+    admissionReviewVersions: [v1]
+    clientConfig:
+      service:
+        name: safe-control
+        namespace: raftsafe
+        path: /omissions
+        port: 443
+    sideEffects: None
+    failurePolicy: Fail
+    timeoutSeconds: 10
+    rules:
+      - apiGroups: [apps]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [deployments, statefulsets, daemonsets]
+        scope: Namespaced
+      - apiGroups: [batch]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [jobs, cronjobs]
+        scope: Namespaced
+    namespaceSelector:
+      matchExpressions:
+        - key: kubernetes.io/metadata.name
+          operator: NotIn
+          values: [kube-system, kube-public, kube-node-lease, raftsafe]
+        - key: raftsafe.io/store
+          operator: DoesNotExist
+    matchConditions:
+      # webhook-limits.yaml requires this condition.
+      - name: mentions-raftsafe
+        expression: >-
+          [dyn(object), dyn(oldObject)].exists(workload, workload != null && (has(workload.spec.jobTemplate)
+          ? [workload, workload.spec.jobTemplate, workload.spec.jobTemplate.spec.template]
+          : [workload, workload.spec.template]).exists(part, has(part.metadata) && (
+          has(part.metadata.annotations) && part.metadata.annotations.exists(key, key.startsWith('raftsafe.io/'))
+          || has(part.metadata.labels) && 'raftsafe.io/inject' in part.metadata.labels)))
+      # The pair has the old and the new template, each as its annotations `inject` and `replace-secrets`.
+      - name: changes-replaced-secrets
+        expression: >-
+          [[dyn(oldObject), dyn(object)]
+          .map(workload, has(workload.spec.jobTemplate) ? workload.spec.jobTemplate.spec.template : workload.spec.template)
+          .map(template, has(template.metadata) && has(template.metadata.annotations) ? template.metadata.annotations : {})
+          .map(annotations, ['raftsafe.io/inject', 'raftsafe.io/replace-secrets'].map(key, key in annotations ? annotations[key] : ''))]
+          .exists(pair, pair[0][1] != '' && pair[0] != pair[1] && pair[0][0] != 'false' && pair[1][0] != 'false')

@@ -54,7 +54,7 @@ def test_only_pods_that_may_want_injection_are_sent(metadata, sent):
     ],
 )
 def test_only_workloads_that_mention_raftsafe_are_sent(metadata, sent):
-    (hook,) = the("ValidatingWebhookConfiguration")["webhooks"]
+    hook = the("ValidatingWebhookConfiguration")["webhooks"][0]
     (condition,) = hook["matchConditions"]
     spec, plain = {"template": {"metadata": metadata}}, {"template": {}}
     for workload in (

@@ -196,6 +196,22 @@ def test_the_pods_go_back_to_an_outdated_secret_only_with_a_move_back(plane, tmp
     assert (release.password(), release.annotations()) == (NEW_PASSWORD, {"team": "a"})
 
 
+def test_a_rollback_to_before_the_second_move_is_denied_and_a_move_back_is_not(plane, tmp_path):
+    web = TEMPLATES["web"].replace("envFrom: [", "envFrom: [{secretRef: {name: api}}, ")
+    release = Release(plane, tmp_path, web=web)
+    release.run("kubectl create secret generic api --from-literal key=first-key")
+    release.run(f"safe move {release.namespace}/api -- {UPGRADE}")
+    release.deploy()
+    release.moved()
+    assert f"`safe move {release.name} --back" in release.run("helm rollback web 2", 1)
+    release.move("--back")
+    release.deploy()
+    assert (release.password(), release.annotations()["raftsafe.io/replace-secrets"]) == (NEW_PASSWORD, "api, !db")
+    release.move()
+    release.deploy()
+    assert release.annotations()["raftsafe.io/replace-secrets"] == "api, db"
+
+
 @pytest.mark.parametrize(("helm", "option"), [(3, "--atomic"), (4, "--rollback-on-failure")])
 def test_a_failed_first_move_is_rolled_back_even_after_an_undone_canary(plane, tmp_path, helm, option):
     release = Release(plane, tmp_path, helm)

@@ -60,6 +60,37 @@ def test_without_safe_control_only_the_update_of_a_running_member_waits(plane):
     assert plane.http.delete(PODS).is_success and plane.http.get(PODS).json()["items"] == []
 
 
+INJECT, REPLACE = "raftsafe.io/inject", "raftsafe.io/replace-secrets"
+MOVED = {INJECT: "true", REPLACE: "db, api"}
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "CronJob"])
+def test_without_safe_control_only_an_update_that_says_so_goes_back_to_a_secret(plane, kind):
+    Cluster(plane.kubeconfig).kubectl("apply", "-f", "-", stdin=manifests.render(manifests.load()))
+    path = f"/apis/{'apps' if kind == 'Deployment' else 'batch'}/v1/namespaces/default/{kind.lower()}s"
+
+    def workload(name, annotations, image="app:1"):
+        pod = {"containers": [{"name": "app", "image": image}]}
+        template = {"metadata": {"labels": {"app": name}, "annotations": annotations}, "spec": pod}
+        spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
+        if kind == "CronJob":
+            pod["restartPolicy"] = "Never"
+            spec = {"schedule": "@daily", "jobTemplate": {"spec": {"template": template}}}
+        return {"metadata": {"name": name}, "spec": spec}
+
+    def is_admitted(name, annotations):
+        answer = plane.http.put(f"{path}/{name}?dryRun=All", json=workload(name, annotations, "app:2"))
+        assert answer.is_success or "omissions.raftsafe.io" in answer.text
+        return answer.is_success
+
+    for name, annotations in {"moved": MOVED, "plain": None, "back": MOVED | {INJECT: "false"}}.items():
+        plane.create(path, **workload(name, annotations))
+    until(lambda: not is_admitted("moved", None))
+    assert not is_admitted("moved", MOVED | {REPLACE: "db"}) and not is_admitted("moved", {REPLACE: MOVED[REPLACE]})
+    assert is_admitted("moved", MOVED) and is_admitted("moved", {INJECT: "false"})
+    assert is_admitted("plain", None) and is_admitted("plain", MOVED) and is_admitted("back", None)
+
+
 class StoreInPods(Store):
     """Nodes that know their namespace, as they do in a pod."""
 

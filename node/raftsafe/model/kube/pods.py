@@ -20,7 +20,9 @@ from raftsafe.sidecar.wire import names
 _STORE: Final = re.compile(r"\bsafe-delivery\.([a-z0-9-]+)")
 _WORD: Final = re.compile(r"[a-z0-9./-]+")
 _REPLACE: Final = "raftsafe.io/replace-secrets"
-_NAMING: Final = ("raftsafe.io/secrets", "raftsafe.io/env", _REPLACE)
+NOT_REPLACED: Final = "!"
+"""Precedes a Secret in `replace-secrets` that the pod reads from Kubernetes again."""
+_NAMING: Final = ("raftsafe.io/secrets", "raftsafe.io/env")
 _VAULT_FILE: Final = "vault.hashicorp.com/agent-inject-secret-"
 _LOOKUP: Final = re.compile(r"""\bsecret(?:\(|s\[|s\.get\()\s*["'][a-z0-9./-]+["']\s*[,)\]]|["']\s+in\s+secrets\b""")
 """Matches where a template reads a secret by its name."""
@@ -200,13 +202,20 @@ def template_requests(template: Mapping[str, Any], namespace: str, store: str, s
         return False
     spellings = {secret, secret.removeprefix(f"{namespace}/")}
     is_named = not spellings.isdisjoint(_annotation_words(annotations))
-    if not is_named and spellings.intersection(_WORD.findall(annotations.get(_REPLACE, ""))):
+    if not is_named and spellings.intersection(listed_for_replacement(annotations.get(_REPLACE, ""))):
         return bool(spellings.intersection(_referenced_secrets(template.get("spec"))))
     return is_named or (secret.startswith(f"{namespace}/") and not names_any(annotations))
 
 
+def listed_for_replacement(text: str) -> list[str]:
+    """Return the Secrets that this text of `replace-secrets` asks to replace, as they are written there."""
+    return [item for item in text.replace(",", " ").split() if not item.startswith(NOT_REPLACED)]
+
+
 def names_any(annotations: Mapping[str, str]) -> bool:
     """Return whether a pod's annotations name a secret, so that the webhook limits it to those that they name."""
+    if listed_for_replacement(annotations.get(_REPLACE, "")):
+        return True
     naming = (text for key, text in annotations.items() if key in _NAMING or key.startswith(_VAULT_FILE))
     rules = rules_of({"SAFE_RENDER": annotations.get("raftsafe.io/render", "")})
     return any(map(str.strip, naming)) or any(rule.secrets or _LOOKUP.search(rule.template) for rule in rules)

@@ -16,7 +16,7 @@ from raftsafe.cli.moves.settings import Reach, Setting
 from raftsafe.cli.moves.values_file import nested
 from raftsafe.control.injector import restarters
 from raftsafe.control.injector.annotations import INJECT, PREFIX, REFERENCED, list_items, qualified_name
-from raftsafe.model.kube.pods import names_any
+from raftsafe.model.kube.pods import NOT_REPLACED, listed_for_replacement, names_any
 
 _SECRETS: Final = PREFIX + "secrets"
 _NOTIFY: Final = PREFIX + "notify"
@@ -165,10 +165,11 @@ def _would_miss_restart(workload: Workload, block: Block) -> bool:
 def _list_with(text: str, names: set[str]) -> str:
     """Return a list of Secrets with these names too."""
     listed = list_items(text)
-    missing = names - {without_namespace(item) for item in listed}
+    missing = names - {without_namespace(item) for item in listed_for_replacement(text)}
     if not missing:
         return text  # even a change of spacing in a pod template starts a rollout
-    return ", ".join([*listed, *sorted(missing)])
+    others = [item for item in listed if without_namespace(item.removeprefix(NOT_REPLACED)) not in missing]
+    return ", ".join([*others, *sorted(missing)])
 
 
 def back(release: Release, render: Render, names: Collection[str]) -> Plan:
@@ -177,9 +178,8 @@ def back(release: Release, render: Render, names: Collection[str]) -> Plan:
     for setting in chart_settings.candidates(release):
         current = chart_settings.annotations_in(release, setting)
         listed = list_items(str(current.get(REPLACE) or ""))
-        staying = [item for item in listed if qualified_name(item, release.namespace) not in names]
-        if len(staying) < len(listed):
-            blocks[setting] = _back_block(current, staying)
+        if leaving := [item for item in listed if qualified_name(item, release.namespace) in names]:
+            blocks[setting] = _back_block(current, listed, leaving)
 
     result = _render_with(blocks, release, render)
     if result is None:
@@ -192,15 +192,17 @@ def back(release: Release, render: Render, names: Collection[str]) -> Plan:
     return Plan(result, blocks, problems)
 
 
-def _back_block(current: Mapping[str, Any], staying: Sequence[str]) -> Block:
-    """Return the block for pods that go on replacing only the Secrets in `staying`.
+def _back_block(current: Mapping[str, Any], listed: Sequence[str], leaving: Sequence[str]) -> Block:
+    """Return the block for pods that stop replacing some of the listed Secrets. The webhook denies a mere omission.
 
     It overrides annotations, and removes none: with --reuse-values, Helm keeps a value that the file omits, and a null
     can end up in the rendered manifest.
     """
     may_use_other_secrets = (current.get(_SECRETS) or REFERENCED) != REFERENCED or _ENV in current or _RENDER in current
-    if staying or may_use_other_secrets:
-        return {REPLACE: ", ".join(staying)}
+    others = [item for item in listed if item not in leaving]
+    text = ", ".join([*others, *(NOT_REPLACED + item for item in leaving)])
+    if listed_for_replacement(text) or may_use_other_secrets:
+        return {REPLACE: text}
     return {INJECT: "false"}
 
 

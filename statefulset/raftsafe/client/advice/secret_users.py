@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from raftsafe.kube import pod_status, secret_references
 from raftsafe.kube.secret_references import dig
 from raftsafe.model.kube.documents import Document
+from raftsafe.model.kube.pods import listed_for_replacement
 from raftsafe.model.kube.workload import template_path, workload_of
 from raftsafe.sidecar.wire import names
 
@@ -96,5 +97,4 @@ def _replaced_secrets(template: Document) -> list[str]:
     labels = dig(template, "metadata", "labels") or {}
     if (labels | annotations).get("raftsafe.io/inject", "false") == "false":
         return []
-    listed: str = annotations.get("raftsafe.io/replace-secrets", "")
-    return listed.replace(",", " ").split()
+    return listed_for_replacement(annotations.get("raftsafe.io/replace-secrets", ""))

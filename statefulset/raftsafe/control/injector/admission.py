@@ -129,6 +129,11 @@ def review(
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
 
 
+def allow(body: Mapping[str, Any]) -> dict[str, Any]:
+    response = {"uid": _any_request(body)["uid"], "allowed": True}
+    return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+
+
 def deny(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
     status = {"code": 400, "reason": "BadRequest", "message": DENIAL + cause}
     response = {"uid": _any_request(body)["uid"], "allowed": False, "status": status}
@@ -145,11 +150,7 @@ def dropped_secrets(body: Mapping[str, Any]) -> list[str]:
     """Return the secrets that a workload's update may drop only if they are unchanged. An invalid `body` has none."""
     try:
         request = body["request"]
-        workload = request["object"]
-        stored = request.get("oldObject")
-        if not stored or restart.owner(workload["metadata"])[0]:  # nobody would read the denial of a controller
-            return []
-        return omissions.dropped(request["kind"]["kind"], stored, workload, request["namespace"])
+        return omissions.dropped(request["kind"]["kind"], request["oldObject"], request["object"], request["namespace"])
     except KeyError, TypeError, AttributeError:
         return []
 

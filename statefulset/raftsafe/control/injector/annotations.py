@@ -23,6 +23,7 @@ from typing import Any, Final
 from raftsafe.control.injector.entrypoint import Entrypoint
 from raftsafe.control.injector.entrypoint import parse as parse_entrypoint
 from raftsafe.model import quantity
+from raftsafe.model.kube.pods import listed_for_replacement
 from raftsafe.sidecar.settings import notify_rule, render_rules, replacement
 from raftsafe.sidecar.settings.render_rules import RenderRule
 from raftsafe.sidecar.wire.names import is_secret
@@ -216,7 +217,7 @@ def _parse_containers(text: str) -> tuple[str, ...]:
 
 
 def _parse_secret_names(text: str) -> tuple[str, ...]:
-    names = tuple(dict.fromkeys(list_items(text)))
+    names = tuple(dict.fromkeys(listed_for_replacement(text)))
     # is_secret() needs a namespace, for which `own` is a placeholder.
     if not all(is_secret(f"own/{name}") for name in names):
         raise ValueError("names of Secrets in the pod's namespace, separated by commas")

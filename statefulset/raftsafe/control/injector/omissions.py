@@ -1,34 +1,28 @@
-"""Finds the updates of a Helm release that would send pods back to an outdated Kubernetes Secret unasked. Pure.
+"""Finds the updates of a workload that would send pods back to an outdated Kubernetes Secret unasked. Pure.
 
-An upgrade without the values file of `safe move` omits the annotations, and so does a rollback to before the move.
-`safe move --back` omits none: it sets `inject` to "false", or shortens `replace-secrets`.
-
-Other workloads leave raftsafe by losing their annotations, once their Secrets are up to date. safe-control may read no
-Secret, so it could not tell that from a mistake.
+A Helm upgrade without the values file of `safe move` omits a Secret from `replace-secrets`, and so does a rollback or a
+revert to before its move. safe-control may read no Secret, so it cannot tell whether somebody has updated it. An update
+that is meant to go back therefore says so: it sets `inject` to "false", or lists that Secret as `!NAME`.
 """
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any
 
 from raftsafe.control.injector.annotations import INJECT, PREFIX, REPLACE_SECRETS
 from raftsafe.control.injector.replacement import secret_names
 from raftsafe.model.api.answers import History
+from raftsafe.model.kube.pods import NOT_REPLACED
 from raftsafe.model.kube.workload import template_of
 from raftsafe.sidecar.wire.names import is_secret
-
-_MANAGED_BY: Final = "app.kubernetes.io/managed-by"
 
 
 def dropped(kind: str, stored: Mapping[str, Any], workload: Mapping[str, Any], namespace: str) -> list[str]:
     """Return the full names of the Secrets that an update still refers to, and stops replacing by omission."""
-    if (stored["metadata"].get("labels") or {}).get(_MANAGED_BY) != "Helm":
-        return []
     template = template_of(kind, workload)
-    inject = secret_names.inject_setting(template)
-    has_list = PREFIX + REPLACE_SECRETS in ((template.get("metadata") or {}).get("annotations") or {})
-    if inject == "false" or (inject and has_list):
+    if secret_names.inject_setting(template) == "false":
         return []
-    names = secret_names.replaced(template_of(kind, stored)) & secret_names.referenced(template)
+    still_needed = secret_names.replaced(template_of(kind, stored)) & secret_names.referenced(template)
+    names = still_needed - secret_names.replaced(template) - secret_names.exempted(template)
     return sorted(filter(is_secret, (f"{namespace}/{name}" for name in names)))
 
 
@@ -42,10 +36,22 @@ def has_changed(history: History) -> bool:
     return not any(each.imported or each.version == 1 for each in with_present_values)
 
 
-def denial(name: str) -> str:
+def denial_of_changed(name: str) -> str:
     """Return the message for an update that drops a secret which has changed."""
+    return f"the pods would go back to the Kubernetes Secret {name}, but it has changed in the store; {_remedy(name)}"
+
+
+def denial_of_unknown(name: str) -> str:
+    """Return the message for an update that drops a secret while the store cannot be asked."""
     return (
-        f"without {PREFIX}{REPLACE_SECRETS}, the pods would read the Kubernetes Secret {name}, although it has changed "
-        "in the store; give Helm the values file of `safe move` (raftsafe.yaml), or go back to the Secret with "
-        f'`safe move {name} --back -- helm upgrade ...`, which updates it and sets `{INJECT}: "false"`'
+        f"the pods would go back to the Kubernetes Secret {name}, and the store does not answer whether it has "
+        f"changed; try again, or {_remedy(name)}"
+    )
+
+
+def _remedy(name: str) -> str:
+    return (
+        f"keep it in {PREFIX}{REPLACE_SECRETS}, as Helm does with the raftsafe.yaml of `safe move`. To go back, run "
+        f"`safe move {name} --back -- helm upgrade ...`. Without Helm, copy its values to the Secret, and set "
+        f'`{INJECT}: "false"`, or list only this one as `{NOT_REPLACED}{name.partition("/")[2]}`'
     )

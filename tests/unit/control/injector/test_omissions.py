@@ -1,4 +1,4 @@
-"""An update of a Helm release must not send pods back to an outdated Secret by omitting their annotations."""
+"""An update of a workload must not send pods back to an outdated Secret by omitting their annotations."""
 
 import threading
 
@@ -14,7 +14,6 @@ from ....e2e.charts.manifests import from_key
 from .webhook import INJECTOR, review_of
 
 INJECT, REPLACE = "raftsafe.io/inject", "raftsafe.io/replace-secrets"
-HELM = {"app.kubernetes.io/managed-by": "Helm"}
 
 
 def template(annotations=None, secret="db"):
@@ -30,20 +29,30 @@ def history(newest, repeated=(), imported=()):
     return lambda name: History(name=name, deleted=False, versions=tuple(versions))
 
 
-async def refusal(new, read_history, kind="Deployment", labels=HELM, in_cluster=lambda stored: stored):
+async def refusal(new, read_history, kind="Deployment", in_cluster=lambda stored: stored):
     body = review_of(kind, new)
     stored = review_of(kind, template({INJECT: "true", REPLACE: "db, unused"}))["request"]["object"]
-    stored = body["request"]["oldObject"] = stored | {"metadata": {"name": "web", "uid": "uid", "labels": labels}}
+    stored = body["request"]["oldObject"] = stored | {"metadata": {"name": "web", "uid": "uid"}}
     path = f"/namespaces/shop/{kind.lower()}s/web"
     finder = changes.ChangeFinder(lambda asked: in_cluster(stored) if asked.endswith(path) else None, read_history)
     app = application(INJECTOR, "raftsafe", lambda: True, find_changed=finder)
     async with TestClient(TestServer(app)) as client:
-        response = (await (await client.post("/validate", json=body)).json())["response"]
+        response = (await (await client.post("/omissions", json=body)).json())["response"]
     return "" if response["allowed"] else response["status"]["message"]
 
 
 @pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet", "CronJob"])
-@pytest.mark.parametrize("left", [None, {INJECT: "true", "raftsafe.io/secrets": "token"}])
+@pytest.mark.parametrize(
+    "left",
+    [
+        None,
+        {INJECT: "true", "raftsafe.io/secrets": "token"},
+        {INJECT: "true", REPLACE: "unused"},
+        {INJECT: "true", REPLACE: "unused, !other"},
+        {INJECT: "true", REPLACE: "", "raftsafe.io/secrets": "token"},
+        {REPLACE: "db"},
+    ],
+)
 async def test_dropping_a_changed_secret_is_denied(kind, left):
     assert "`safe move shop/db --back" in await refusal(template(left), history(2), kind)
 
@@ -52,8 +61,8 @@ async def test_dropping_a_changed_secret_is_denied(kind, left):
     "new",
     [
         template({INJECT: "false"}),
-        template({INJECT: "true", REPLACE: "unused"}),
-        template({INJECT: "true", REPLACE: "", "raftsafe.io/secrets": "token"}),
+        template({INJECT: "true", REPLACE: "unused, !db"}),
+        template({INJECT: "true", REPLACE: "!shop/db", "raftsafe.io/secrets": "token"}),
         template({INJECT: "true", REPLACE: "db"}),
         template(secret="other"),
     ],
@@ -86,20 +95,25 @@ async def test_a_review_of_a_made_up_workload_reveals_nothing_about_a_secret(in_
     assert (await refusal(template(), asked.append, in_cluster=in_cluster), asked) == ("", [])
 
 
-async def test_a_workload_without_helm_leaves_by_losing_its_annotations():
-    assert await refusal(template(), history(2), labels=None) == ""
-
-
-@pytest.mark.parametrize("code", ["unavailable", "not_found", "forbidden"])
-async def test_a_store_that_gives_no_history_denies_nothing(code):
+def failing(code):
     def fail(_):
         raise ClientError("no", code=code, exit_code=UNAVAILABLE)
 
-    assert await refusal(template(), fail) == ""
+    return fail
 
 
-async def test_a_store_that_hangs_denies_nothing(monkeypatch):
+async def test_a_secret_that_the_store_lacks_can_be_dropped():
+    assert await refusal(template(), failing("not_found")) == ""
+
+
+@pytest.mark.parametrize("code", ["unavailable", "forbidden"])
+async def test_without_the_store_only_an_update_that_says_so_goes_back(code):
+    assert "the store does not answer" in await refusal(template(), failing(code))
+    assert await refusal(template({INJECT: "false"}), failing(code)) == ""
+
+
+async def test_a_store_that_hangs_is_not_waited_for(monkeypatch):
     monkeypatch.setattr(changes, "TIMEOUT_SECONDS", 0.05)
     ended = threading.Event()
-    assert await refusal(template(), lambda name: ended.wait(10) and history(2)(name)) == ""
+    assert "the store does not answer" in await refusal(template(), lambda name: ended.wait(10) and history(1)(name))
     ended.set()

@@ -162,7 +162,7 @@ def _check_handshakes(installed: Installed, logs_hint: str, *, has_bundle: bool)
 
 
 def _check_validating_webhook(facts: Facts, installed: Installed, bundle: str, logs_hint: str) -> Iterator[Finding]:
-    """Warn if the validating webhook lacks the injector's caBundle: the API server then skips it silently."""
+    """Warn if the validating webhook lacks the injector's caBundle: the API server then checks no workload."""
     name = f"{VALIDATING} {webhook_name(facts.namespace)}"
     hooks = installed.documents.get(name, {}).get("webhooks") or ()
     if any((hook.get("clientConfig") or {}).get("caBundle") != bundle for hook in hooks):

@@ -4,13 +4,14 @@ Flagger gives its primary pods the annotations of the original template, but poi
 of the Secrets. Such a *copy* is replaced like its original.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from raftsafe.control.injector import pods
 from raftsafe.control.injector.annotations import INJECT, PREFIX, REPLACE_SECRETS, list_items
 from raftsafe.control.injector.pods import Pod
 from raftsafe.control.injector.replacement import environment, volumes
+from raftsafe.model.kube.pods import NOT_REPLACED, listed_for_replacement
 
 FLAGGER_SUFFIX: Final = "-primary"
 """Ends the name of each object that Flagger copies."""
@@ -27,8 +28,18 @@ def inject_setting(pod: Pod) -> str | None:
 
 def listed(pod: Pod) -> set[str]:
     """Return the Secrets that the annotation `replace-secrets` lists, without their namespace."""
-    annotations = (pod.get("metadata") or {}).get("annotations") or {}
-    return {item.rpartition("/")[2] for item in list_items(annotations.get(PREFIX + REPLACE_SECRETS, ""))}
+    items = listed_for_replacement(_annotations(pod).get(PREFIX + REPLACE_SECRETS, ""))
+    return {item.rpartition("/")[2] for item in items}
+
+
+def exempted(pod: Pod) -> set[str]:
+    """Return the Secrets that the annotation `replace-secrets` lists as not replaced, without their namespace."""
+    items = list_items(_annotations(pod).get(PREFIX + REPLACE_SECRETS, ""))
+    return {item.removeprefix(NOT_REPLACED).rpartition("/")[2] for item in items if item.startswith(NOT_REPLACED)}
+
+
+def _annotations(pod: Pod) -> Mapping[str, str]:
+    return (pod.get("metadata") or {}).get("annotations") or {}
 
 
 def referenced(pod: Pod) -> set[str]:
@@ -40,7 +51,7 @@ def referenced(pod: Pod) -> set[str]:
 
 def flagger_copies(pod: Pod, referenced_names: Collection[str]) -> dict[str, str]:
     """Return, for each referenced Secret that is Flagger's copy of a listed one, the name of its original."""
-    if _FLAGGER_ID not in ((pod.get("metadata") or {}).get("annotations") or {}):
+    if _FLAGGER_ID not in _annotations(pod):
         return {}
     originals = listed(pod)
     # Flagger changes all references to a Secret, or none. A listed name stands for itself.

@@ -1,4 +1,4 @@
-"""Finds a secret that has changed since its import, among those that an update drops. It is admitted if that fails.
+"""Asks the store whether the secrets that an update drops have changed since their import.
 
 Anyone can send a review. So the store is asked only about a workload that the API server has with the same UID, which
 a stranger cannot guess, and only about the secrets that this workload replaces.
@@ -19,8 +19,8 @@ from raftsafe.model.api.answers import History
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.documents import Document
 
-TIMEOUT_SECONDS: Final = 1.5
-"""How long to wait for both answers. The API server waits two seconds for the review of a workload."""
+TIMEOUT_SECONDS: Final = 8.0
+"""How long to wait for all answers. The API server waits ten seconds for this review."""
 THREADS: Final = 4
 
 log = logging.getLogger("safe-control.webhook")
@@ -35,16 +35,18 @@ class ChangeFinder:
         self._threads = ThreadPoolExecutor(THREADS, "changes")  # dedicated, so a slow store blocks nothing else
 
     async def __call__(self, review: Mapping[str, Any]) -> str:
-        """Return the first secret that the update drops and that is known to have changed, or ""."""
-        if not dropped_secrets(review):
+        """Return why the update is denied, or "" if each secret that it drops is known to be unchanged."""
+        dropped = dropped_secrets(review)
+        if not dropped:
             return ""
         reading = self._threads.submit(self._first_changed, review["request"], time.monotonic() + TIMEOUT_SECONDS)
         try:
-            return await asyncio.wait_for(asyncio.wrap_future(reading), TIMEOUT_SECONDS)
+            changed = await asyncio.wait_for(asyncio.wrap_future(reading), TIMEOUT_SECONDS)
         except (TimeoutError, ClientError, UnavailableError, ForbiddenError) as error:
             cause = error.code if isinstance(error, ClientError) else type(error).__name__
             log.warning("cannot tell whether a workload goes back to an outdated Secret: %s", cause)
-            return ""
+            return omissions.denial_of_unknown(dropped[0])
+        return omissions.denial_of_changed(changed) if changed else ""
 
     def _first_changed(self, request: Mapping[str, Any], deadline: float) -> str:
         claimed = request["oldObject"]["metadata"]

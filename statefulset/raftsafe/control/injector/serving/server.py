@@ -21,9 +21,9 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from raftsafe.control.injector import omissions
 from raftsafe.control.injector.admission import (
     Policies,
+    allow,
     deny,
     disrupted_pod,
     needs_services,
@@ -59,6 +59,7 @@ DISRUPTION_THREADS: Final = 5
 log = logging.getLogger("safe-control.webhook")
 
 
+_Handler = Callable[[web.Request], Awaitable[web.Response]]
 ReadPolicies = Callable[[str, bool], Awaitable[Policies]]
 _CreateBundle = Callable[[str], Awaitable[None]]
 _FindChanged = Callable[[dict[str, Any]], Awaitable[str]]
@@ -78,8 +79,8 @@ def application(
 ) -> web.Application:
     """Return the web application with the admission routes and the probes. `read` lists a namespace's policies, and
     `create_bundle` gives a namespace the ConfigMap that injected pods mount. `trouble` returns what the replica cannot
-    do, ready or not, which is then the text of the readiness probe. `find_changed` returns a secret that an
-    update drops although it has changed since its import.
+    do, ready or not, which is then the text of the readiness probe. `find_changed` returns why an update may not
+    send pods back to a Secret, or "".
     """
 
     async def mutate(request: web.Request) -> web.Response:
@@ -108,23 +109,15 @@ def application(
         return response
 
     async def validate(request: web.Request) -> web.Response:
-        """Review a workload, and close the connection.
-
-        The API server makes no second attempt for a workload, so it must not keep a connection to a replica that may
-        fail.
-        """
+        """Review a workload."""
         try:
             body = await _read_object(request)
-            answer = await _deny_omission(find_changed, body)
-            if answer is None:
-                policies = await _read_policies(read, request, body)
-                decide = functools.partial(review_workload, body, injector, namespace, policies)
-                answer = _within_budget(decide, body, warn_of_denial)
+            policies = await _read_policies(read, request, body)
+            decide = functools.partial(review_workload, body, injector, namespace, policies)
+            answer = _within_budget(decide, body, warn_of_denial)
         except (ValueError, RecursionError) as error:
             return _bad_request(error)
-        response = web.json_response(answer)
-        response.force_close()
-        return response
+        return _last_on_connection(answer)
 
     async def livez(_: web.Request) -> web.Response:
         return web.Response(text="ok\n")
@@ -137,6 +130,8 @@ def application(
     app.router.add_post("/mutate/first", mutate)
     app.router.add_post("/mutate", mutate_and_close)
     app.router.add_post("/validate", validate)
+    if find_changed is not None:
+        app.router.add_post("/omissions", _omission_handler(find_changed))
     if find_obstacles is not None:
         handler = _disruption_handler(namespace, find_obstacles)
         app.router.add_post("/updates", handler)
@@ -153,12 +148,6 @@ async def _read_policies(read: ReadPolicies | None, request: web.Request, body: 
     policies = await read(pod_namespace, needs_services(body))
     _drop_if_given_up(request)
     return policies
-
-
-async def _deny_omission(find_changed: _FindChanged | None, body: dict[str, Any]) -> dict[str, Any] | None:
-    """Return the denial of an update that sends pods back to an outdated Secret, or None for any other review."""
-    changed = await find_changed(body) if find_changed else ""
-    return deny(body, omissions.denial(changed)) if changed else None
 
 
 def _within_budget(
@@ -181,9 +170,30 @@ def _log_outcome(reviewed: dict[str, Any], response: dict[str, Any]) -> None:
         log.info("pod %s in %s %s", pod_name, reviewed.get("namespace"), outcome)
 
 
-def _disruption_handler(
-    namespace: str, find_obstacles: FindObstacles
-) -> Callable[[web.Request], Awaitable[web.Response]]:
+def _omission_handler(find_changed: _FindChanged) -> _Handler:
+    """Return the handler that reviews a change of the Secrets that a workload replaces."""
+
+    async def handle(request: web.Request) -> web.Response:
+        try:
+            body = await _read_object(request)
+            cause = await find_changed(body)
+            return _last_on_connection(deny(body, cause) if cause else allow(body))
+        except (ValueError, RecursionError) as error:
+            return _bad_request(error)
+
+    return handle
+
+
+def _last_on_connection(answer: dict[str, Any]) -> web.Response:
+    """The API server makes no second attempt at such a review, so it must keep no connection to a replica that may
+    fail.
+    """
+    response = web.json_response(answer)
+    response.force_close()
+    return response
+
+
+def _disruption_handler(namespace: str, find_obstacles: FindObstacles) -> _Handler:
     """Return the handler that reviews the eviction or deletion of a member's pod."""
     threads = ThreadPoolExecutor(DISRUPTION_THREADS, thread_name_prefix="disruptions")
 
@@ -202,9 +212,7 @@ def _disruption_handler(
                 obstacles = await asyncio.wait_for(check, DISRUPTION_TIMEOUT_SECONDS)
         if obstacles:
             log.info("pod %s may not be stopped yet: %s", pod, ", ".join(obstacles))
-        response = web.json_response(review_disruption(body, obstacles))
-        response.force_close()  # the API server must not keep a connection to a replica that may fail
-        return response
+        return _last_on_connection(review_disruption(body, obstacles))
 
     return handle
 
