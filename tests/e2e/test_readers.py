@@ -108,6 +108,24 @@ def test_whoever_has_a_backup_of_the_pods_volumes(shop: Namespace) -> None:
         assert values_in(*volume_files(shop.lab, each, velero.copied(each))) == {IN_STORE}
 
 
+@pytest.mark.parametrize(
+    "annotations", [manifests.replacing("moved"), INJECT | {"raftsafe.io/env": "moved:password as MOVED"}]
+)
+def test_a_hook_of_a_velero_schedule_gets_the_variables(shop: Namespace, annotations: dict[str, str]) -> None:
+    is_replaced = "raftsafe.io/env" not in annotations
+    name, account = f"dumped-{is_replaced}".lower(), f"velero-{is_replaced}".lower()
+    twin = f"{name}-twin"
+    shop.create(pod(name, annotations, *["moved"] * is_replaced), pod(twin, {}, "kept"))
+    shop.kubectl("create", "rolebinding", account, "--clusterrole", "edit", "--serviceaccount", f"velero:{account}")
+
+    def dump(of: str) -> set[str]:
+        running(shop, of)
+        as_velero = f"--as=system:serviceaccount:velero:{account}"
+        return values_in(shop.kubectl("exec", as_velero, of, "-c", "app", "--", "sh", "-c", 'echo "$MOVED$KEPT"'))
+
+    assert (dump(name), dump(twin)) == ({IN_STORE}, {IN_SECRET})
+
+
 def test_whoever_has_the_members_volumes_or_the_stores_secrets(shop: Namespace) -> None:
     key = base64.b64decode(shop.lab.get("-n", STORE, "secret", "raftsafe-identity")["data"]["root.key"])
     member = shop.lab.get("-n", STORE, "pod", "safe-0")

@@ -78,6 +78,12 @@ spec:
         rule.apiGroups == [''] && rule.operations == ['CREATE'] && rule.resources == ['pods/eviction'])
         && hook.matchConditions.exists(condition, condition.expression ==
         "has(request.name) && request.name in ['safe-0', 'safe-1', 'safe-2', 'safe-3', 'safe-4']"))
+    - name: prefixingHooks
+      expression: >-
+        variables.forTeams.filter(hook,
+        hook.rules.all(rule, rule.apiGroups == [''] && rule.operations == ['CONNECT'] && rule.resources == ['pods/exec'])
+        && hook.matchConditions.exists(condition, condition.expression ==
+        "request.userInfo.username.matches('^system:serviceaccount:[^:]+:[^:]*velero')"))
     - name: warning
       expression: >-
         variables.forTeams.filter(hook, hook.rules.all(rule, rule.apiGroups.all(group, group in ['apps', 'batch'])
@@ -100,6 +106,7 @@ spec:
     - expression: >-
         variables.changed.all(hook, variables.mutating
         ? hook in variables.injecting || hook in variables.holdingUpdates || hook in variables.holdingDrains
+        || hook in variables.prefixingHooks
         : hook in variables.warning)
       message: safe-control may not make a webhook match more requests than in raftsafe's manifests
       reason: Forbidden

@@ -158,6 +158,38 @@ webhooks:
       # An Eviction has no labels to select by.
       - name: member-pod
         expression: has(request.name) && request.name in ['safe-0', 'safe-1', 'safe-2', 'safe-3', 'safe-4']
+  # Velero executes the hooks of a Schedule past the launcher, and a dump without its password can succeed and be empty.
+  # This puts the launcher before such a command. It is not skipped if it fails, so that Velero reports the failure. The
+  # request does not show the pod's labels, so only the name of Velero's service account narrows it.
+  - name: velero-hooks.raftsafe.io
+    admissionReviewVersions: [v1]
+    clientConfig:
+      service:
+        name: safe-control
+        namespace: raftsafe
+        path: /execs
+        port: 443
+    sideEffects: None
+    failurePolicy: Fail
+    timeoutSeconds: 10
+    rules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CONNECT]
+        resources: [pods/exec]
+        scope: Namespaced
+    namespaceSelector:
+      matchExpressions:
+        - key: kubernetes.io/metadata.name
+          operator: NotIn
+          values: [kube-system, kube-public, kube-node-lease, raftsafe]
+        - key: raftsafe.io/store
+          operator: DoesNotExist
+    matchConditions:
+      - name: by-velero
+        expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:[^:]*velero')
+      - name: not-prefixed-yet
+        expression: has(object.command) && size(object.command) > 0 && !object.command[0].endsWith('/..safe-env')
 ---
 # Receives only workloads with annotations or the label of raftsafe. safe-control sets caBundle, and restores this object
 # if it is deleted or modified.

@@ -115,6 +115,21 @@ def test_only_the_statefulset_controller_needs_proof_and_only_for_a_running_memb
     assert is_sent_to("updates.raftsafe.io", **values) is sent
 
 
+@pytest.mark.parametrize(
+    ("user", "program", "sent"),
+    [
+        ("system:serviceaccount:velero:velero", "/dump", True),
+        ("system:serviceaccount:backups:nightly-velero-server", "/dump", True),
+        ("system:serviceaccount:velero:velero", "/.raftsafe/variables/..safe-env", False),
+        ("system:serviceaccount:velero:runner", "/dump", False),
+        ("velero", "/dump", False),
+    ],
+)
+def test_only_the_commands_of_velero_that_lack_a_prefix_are_reviewed(user, program, sent):
+    values = {"request": {"userInfo": {"username": user}}, "object": {"command": [program]}}
+    assert is_sent_to("velero-hooks.raftsafe.io", **values) is sent
+
+
 # -- who may write a SafeSecret, and who may hand it out by one ------------------------------------------------------
 UPDATE = "update safesecrets in shop named db"
 GRANT = "update safesecrets/grant in shop named db"

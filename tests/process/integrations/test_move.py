@@ -10,7 +10,6 @@ import pytest
 import yaml
 
 from .helm_releases import Terminal, admitting_cluster
-from .programs import until
 
 NUMBERS = itertools.count()
 NEW_PASSWORD = "second-password"
@@ -431,21 +430,3 @@ def test_in_a_mixed_cluster_the_nodes_of_the_pods_choose_the_entrypoint(plane, t
     plane.http.post(f"/api/v1/namespaces/{release.namespace}/pods", json=pod).raise_for_status()
     assert "keep the pods on arm64" in release.move()
     assert "/web:1@arm64" in release.file.read_text()
-
-
-def test_a_hook_of_a_velero_schedule_stops_the_move(plane, tmp_path):
-    release = Release(plane, tmp_path)
-    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    version = {"name": "v1", "served": True, "storage": True, "schema": schema}
-    names = {"kind": "Schedule", "plural": "schedules"}
-    definition = {"group": "velero.io", "scope": "Namespaced", "names": names, "versions": [version]}
-    definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-    plane.create(definitions, metadata={"name": "schedules.velero.io"}, spec=definition)
-    hook = {"name": "dump", "includedNamespaces": [release.namespace], "pre": [{"exec": {"command": ["/dump"]}}]}
-    schedule = {"apiVersion": "velero.io/v1", "kind": "Schedule", "metadata": {"name": "daily"}}
-    schedule["spec"] = {"template": {"hooks": {"resources": [hook]}}}
-    try:
-        until(lambda: plane.http.post("/apis/velero.io/v1/namespaces/ops/schedules", json=schedule).is_success)
-        assert "the pre hook of Schedule ops/daily" in release.changes_nothing(code=1)
-    finally:
-        plane.http.delete(f"{definitions}/schedules.velero.io").raise_for_status()

@@ -35,6 +35,7 @@ from raftsafe.control.controller.webhook import Webhooks
 from raftsafe.control.injector.patch import InjectorSettings
 from raftsafe.control.injector.serving.certificate import CHECK_INTERVAL_SECONDS, Certificate
 from raftsafe.control.injector.serving.changes import ChangeFinder
+from raftsafe.control.injector.serving.execs import PrefixFinder
 from raftsafe.control.injector.serving.policies import PolicyReader
 from raftsafe.control.injector.serving.server import WebhookServer
 from raftsafe.install.installation import IDENTITY, is_release_sidecar, pod_admin_url
@@ -112,6 +113,7 @@ async def _serve(settings: Settings, environ: Mapping[str, str]) -> None:
         bundles,
         lambda: access.trouble,
         ChangeFinder(api.get, lambda name: member_store.get(routes.HISTORY, name)),
+        PrefixFinder(api),
     )
     await webhook.start(settings.port, certificate.context)
     log.info("webhook on port %d for %s", webhook.port, settings.service)

@@ -12,7 +12,7 @@ import base64
 import dataclasses
 import itertools
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
 
 from raftsafe.control.injector import (
@@ -245,6 +245,28 @@ def review_disruption(body: Mapping[str, Any], obstacles: Collection[str]) -> di
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
 
 
+def exec_request(body: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the request to execute a command in a pod. Raise ValueError for any other body."""
+    request = _request(body, {"PodExecOptions"})
+    texts = request.get("namespace"), request.get("name"), request["object"].get("container", "")
+    if not all(isinstance(text, str) for text in texts) or not isinstance(request["object"].get("command"), list):
+        raise ValueError("not a command for a pod")
+    return request
+
+
+def review_exec(body: Mapping[str, Any], prefix: Sequence[str]) -> dict[str, Any]:
+    """Return the response that puts these words before the command of a review."""
+    answer = allow(body)
+    if prefix:
+        command = [*prefix, *exec_request(body)["object"]["command"]]
+        answer["response"] |= _patch_fields([{"op": "replace", "path": "/command", "value": command}])
+    return answer
+
+
+def _patch_fields(operations: list[Operation]) -> dict[str, Any]:
+    return {"patchType": "JSONPatch", "patch": base64.b64encode(json.dumps(operations).encode()).decode()}
+
+
 def _denial_warning(cause: str) -> str:
     return _printable(f"raftsafe would deny the pods: {cause}"[:MAX_DENIAL_CHARS])
 
@@ -258,7 +280,7 @@ def _injection_response(
     operations, messages, _ = inject(pod, namespace, injector, policies, request_uid)
     fields: dict[str, Any] = {}
     if operations:
-        fields = {"patchType": "JSONPatch", "patch": base64.b64encode(json.dumps(operations).encode()).decode()}
+        fields = _patch_fields(operations)
     if messages:
         fields["warnings"] = _fit_warnings(messages)
     return fields

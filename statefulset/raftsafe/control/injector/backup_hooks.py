@@ -1,7 +1,8 @@
-"""Gives the commands that backup tools find in a pod's annotations the variables of their container. Pure.
+"""Gives the hooks of backup tools the variables of their container. Pure.
 
 A tool executes such a command in the container, which passes by the launcher. So the command gets the prefix of a
-probe. It may have one already, from its author or in a pod that was restored, and that one is replaced.
+probe. A command in the pod's annotations may have one already, from its author or in a pod that was restored, and that
+one is replaced. A hook of Velero's own objects, such as a Schedule, gets its prefix only when it is executed.
 
 https://velero.io/docs/main/backup-hooks/
 """
@@ -10,7 +11,7 @@ import contextlib
 import itertools
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from raftsafe.control.injector import pods, variables
@@ -52,9 +53,23 @@ def with_launcher(annotations: Mapping[str, str]) -> Iterator[str]:
     return (key for key in _VELERO | _K8UP if ENV_PROGRAM in annotations.get(key, ""))
 
 
-def lacks_variables(pod: Pod, options: Options, container: str, command: Sequence[object]) -> bool:
-    """Return whether a command that is executed in a container needs a launcher's prefix, and has none."""
-    return bool(_prefix(pod, options, container)) and not str(command[0]).endswith(f"/{ENV_PROGRAM}")
+def prefix_in_running_pod(pod: Pod, name: str) -> list[str]:
+    """Return the prefix for a command in a container of an admitted pod, or in its first one if `name` is empty.
+
+    The container's own command shows which launchers it has, whichever release has injected the pod.
+    """
+    if pods.sidecar(pod) is None:
+        return []
+    name = name or pod["spec"]["containers"][0]["name"]
+    command = next((each.get("command") or [] for each in pods.containers(pod) if each["name"] == name), [])
+    prefix: list[str] = []
+    for program, argument in itertools.pairwise(map(pods.unescape, command)):
+        directory, _, program_name = program.rpartition("/")
+        if (program, argument) == pods.START_LAUNCHER[:2]:
+            prefix += PROBE_LAUNCHER
+        elif program_name == ENV_PROGRAM and argument.startswith(f"{directory}/"):
+            prefix += [program, directory + variables.HOOK_MARK + argument.removeprefix(directory)]
+    return prefix
 
 
 def _prefix(pod: Pod, options: Options, name: str) -> list[str]:

@@ -240,6 +240,11 @@ def escape(text: str) -> str:
     return text.replace("$", "$$")
 
 
+def unescape(text: str) -> str:
+    """Undo `escape`."""
+    return text.replace("$$", "$")
+
+
 def expanded_texts(container: Container) -> Iterator[str]:
     """Yield the container's texts in which the kubelet expands `$(NAME)`."""
     yield from container.get("command") or ()

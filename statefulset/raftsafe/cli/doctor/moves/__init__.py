@@ -6,7 +6,6 @@ checks.py      runs the checks below
 startup.py     checks admission, the network and entrypoints; verdicts.py judges the dry runs
 supply.py      checks secrets and grants; room.py checks quotas, and volume.py the size of the volume
 leftovers.py   finds what still needs a replaced Secret; renderings.py finds what an upgrade changes in one
-backup_schedules.py finds the hooks of Velero's Schedules that lack their variables
 
 A workload is *moved* if it has the annotation `raftsafe.io/replace-secrets`.
 """

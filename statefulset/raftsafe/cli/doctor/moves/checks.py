@@ -1,14 +1,13 @@
 """Runs the checks of workloads. Each ends with an `ok` finding, which counts only if nothing else was found.
 
 The checks see the cluster as it will be: an object of the input replaces the live one, and all others stay. A Helm hook
-sees only what exists when it runs. Without -f, there are no dry runs or quota checks, and problems are only warnings,
-unless they endanger a backup.
+sees only what exists when it runs. Without -f, problems are only warnings, and there are no dry runs or quota checks.
 
 These are not checked: whether an unchanged Secret equals the store, whether sealed values decrypt, whether
 `raftsafe.io/entrypoint` matches the image (`safe move` does that), whether an earlier version that new pods get during
 a canary has the keys, policies that depend on who creates a pod, concurrent Jobs under a quota, whether rendered files
-fit the volume, `ipBlock` rules, custom resources other than KEDA's ScaledObjects and Velero's Schedules, and the
-keys that a template reads. Templates need the extra `raftsafe[template]`.
+fit the volume, `ipBlock` rules, custom resources other than KEDA's ScaledObjects, and the keys that a template reads.
+Templates need the extra `raftsafe[template]`.
 """
 
 from collections import Counter
@@ -20,7 +19,6 @@ from raftsafe.cli.doctor.facts import Unknown
 from raftsafe.cli.doctor.finding import Finding, Level, few
 from raftsafe.cli.doctor.moves import (
     absent,
-    backup_schedules,
     hook_accounts,
     leftovers,
     renderings,
@@ -75,10 +73,9 @@ def examine(scene: Scene, workloads: Sequence[Workload]) -> list[Finding]:
             *room.quotas(scene, workloads),
             *volume.too_small(scene, workloads),
         ]
-    of_backups = list(backup_schedules.hooks_without_variables(scene, workloads))
-    not_ok = {each.check for each in (*findings, *of_backups) if each.level != "ok"}
+    not_ok = {each.check for each in findings if each.level != "ok"}
     findings = [each for each in dict.fromkeys(findings) if each.level != "ok" or each.check not in not_ok]
-    return [*(findings if scene.manifests else _for_live_workloads(scene, findings)), *of_backups]
+    return findings if scene.manifests else list(_for_live_workloads(scene, findings))
 
 
 def merge(of_installation: Sequence[Finding], of_workloads: Sequence[Finding]) -> list[Finding]:

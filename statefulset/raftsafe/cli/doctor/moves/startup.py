@@ -112,7 +112,7 @@ def network(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     for workload in (each for each in workloads if each.options):
         source = workload.source
         policies = scene.seen_by(source, "NetworkPolicy")
-        pod = {"metadata": {"labels": pod_labels(workload)}, "spec": source.template["spec"]}
+        pod = {"metadata": {"labels": _pod_labels(workload)}, "spec": source.template["spec"]}
         obstacle = egress.obstacle([each.body for each in policies.values()], pod, scene.store)
         if obstacle is None:
             continue
@@ -128,17 +128,14 @@ def network(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Finding]:
     yield Finding("egress", "ok", "no NetworkPolicy blocks these pods from the store")
 
 
-def pod_labels(workload: Workload, ordinal: int = 0) -> dict[str, str]:
-    """Return the labels of a workload's pod. "?" stands for a value that no selector can know."""
+def _pod_labels(workload: Workload) -> dict[str, str]:
+    """Return the labels of a workload's first pod. "?" stands for a value that no selector can know."""
     kind = workload.source.kind
     name = workload.source.name
     job_labels = ("job-name", "batch.kubernetes.io/job-name")
     added = {
         "Deployment": {"pod-template-hash": "?"},
-        "StatefulSet": {
-            "statefulset.kubernetes.io/pod-name": f"{name}-{ordinal}",
-            "apps.kubernetes.io/pod-index": str(ordinal),
-        },
+        "StatefulSet": {"statefulset.kubernetes.io/pod-name": f"{name}-0", "apps.kubernetes.io/pod-index": "0"},
         "Job": dict.fromkeys(job_labels, name),
         "CronJob": dict.fromkeys(job_labels, "?"),
     }

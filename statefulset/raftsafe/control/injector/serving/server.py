@@ -1,10 +1,11 @@
-"""The webhook's HTTPS server: reviews of pods, workloads and disruptions, and two probes. It holds no state.
+"""The webhook's HTTPS server: reviews of pods, workloads, hooks and disruptions, and two probes. It holds no state.
 
 A slow replica stays in service. One that answers no probe becomes unready after a minute, and is restarted after two.
 
-The webhooks do not authenticate their callers. Anyone who can connect can learn which members are unavailable, and have
-the ConfigMap `raftsafe-ca`, which has only a public certificate, created in a namespace. Only a caller who knows a
-workload's UID learns anything about a secret: whether one that this workload replaces has changed (changes.py).
+The webhooks do not authenticate their callers. Anyone who can connect can learn which members are unavailable, and
+whether a container of a given pod has a launcher. They can also have the ConfigMap `raftsafe-ca`, which has only a
+public certificate, created in a namespace. Only a caller who knows a workload's UID learns anything about a secret:
+whether one that this workload replaces has changed (changes.py).
 """
 
 import asyncio
@@ -26,15 +27,18 @@ from raftsafe.control.injector.admission import (
     allow,
     deny,
     disrupted_pod,
+    exec_request,
     needs_services,
     policy_namespace,
     review,
     review_disruption,
+    review_exec,
     review_workload,
     warn_of_denial,
 )
 from raftsafe.control.injector.patch import InjectorSettings
 from raftsafe.control.injector.serving import budget
+from raftsafe.kube.errors import ForbiddenError, UnavailableError
 
 MAX_BODY_BYTES: Final = 4 << 20
 """The API server accepts objects of up to 3 MiB, and a review adds a little to that."""
@@ -63,6 +67,7 @@ _Handler = Callable[[web.Request], Awaitable[web.Response]]
 ReadPolicies = Callable[[str, bool], Awaitable[Policies]]
 _CreateBundle = Callable[[str], Awaitable[None]]
 _FindChanged = Callable[[dict[str, Any]], Awaitable[str]]
+_FindPrefix = Callable[[dict[str, Any]], Awaitable[list[str]]]
 FindObstacles = Callable[[str, bool], list[str]]
 """Takes a pod's name and whether it is being evicted, and describes why it may not be stopped yet. It may block."""
 
@@ -76,11 +81,12 @@ def application(
     create_bundle: _CreateBundle | None = None,
     trouble: Callable[[], str] = str,
     find_changed: _FindChanged | None = None,
+    find_prefix: _FindPrefix | None = None,
 ) -> web.Application:
     """Return the web application with the admission routes and the probes. `read` lists a namespace's policies, and
     `create_bundle` gives a namespace the ConfigMap that injected pods mount. `trouble` returns what the replica cannot
     do, ready or not, which is then the text of the readiness probe. `find_changed` returns why an update may not
-    send pods back to a Secret, or "".
+    send pods back to a Secret, or "". `find_prefix` returns the words that give an executed command its variables.
     """
 
     async def mutate(request: web.Request) -> web.Response:
@@ -132,6 +138,8 @@ def application(
     app.router.add_post("/validate", validate)
     if find_changed is not None:
         app.router.add_post("/omissions", _omission_handler(find_changed))
+    if find_prefix is not None:
+        app.router.add_post("/execs", _exec_handler(find_prefix))
     if find_obstacles is not None:
         handler = _disruption_handler(namespace, find_obstacles)
         app.router.add_post("/updates", handler)
@@ -180,6 +188,22 @@ def _omission_handler(find_changed: _FindChanged) -> _Handler:
             return _last_on_connection(deny(body, cause) if cause else allow(body))
         except (ValueError, RecursionError) as error:
             return _bad_request(error)
+
+    return handle
+
+
+def _exec_handler(find_prefix: _FindPrefix) -> _Handler:
+    """Return the handler that reviews a hook which Velero executes. Its command may hold a value, and is not logged."""
+
+    async def handle(request: web.Request) -> web.Response:
+        try:
+            body = await _read_object(request)
+            answer = review_exec(body, await find_prefix(exec_request(body)))
+        except (ValueError, RecursionError) as error:
+            return _bad_request(error)
+        except UnavailableError, ForbiddenError:
+            answer = deny(body, "the pod cannot be read, so the command might lack its variables; try again")
+        return _last_on_connection(answer)
 
     return handle
 
@@ -258,9 +282,12 @@ class WebhookServer:
         create_bundle: _CreateBundle | None = None,
         trouble: Callable[[], str] = str,
         find_changed: _FindChanged | None = None,
+        find_prefix: _FindPrefix | None = None,
     ) -> None:
         self._runner = web.AppRunner(
-            application(injector, namespace, ready, read, find_obstacles, create_bundle, trouble, find_changed),
+            application(
+                injector, namespace, ready, read, find_obstacles, create_bundle, trouble, find_changed, find_prefix
+            ),
             access_log=None,
             shutdown_timeout=SHUTDOWN_TIMEOUT_SECONDS,
             keepalive_timeout=KEEPALIVE_SECONDS,

@@ -9,7 +9,7 @@ from raftsafe.cli.doctor import commands
 from raftsafe.cli.doctor.egress import Destination
 from raftsafe.cli.doctor.facts import Facts, Unknown, why_unavailable
 from raftsafe.cli.doctor.finding import node_statuses
-from raftsafe.cli.doctor.moves import backup_schedules, leftovers, prediction, supply
+from raftsafe.cli.doctor.moves import leftovers, prediction, supply
 from raftsafe.cli.doctor.moves.gathering import admission, renderings, summary
 from raftsafe.cli.doctor.moves.objects import Object, dig
 from raftsafe.cli.doctor.moves.prediction import Workload
@@ -61,10 +61,8 @@ _KEDA: Final = {
     "ScaledObject": kube_paths.Resource("keda.sh/v1alpha1", "scaledobjects"),
     "TriggerAuthentication": kube_paths.Resource("keda.sh/v1alpha1", "triggerauthentications"),
 }
-_VELERO: Final = {backup_schedules.KIND: kube_paths.Resource("velero.io/v1", "schedules")}
 _RESOURCES: Final = {
     **_KEDA,
-    **_VELERO,
     **_WORKLOADS,
     **_SURROUNDINGS,
     "Pod": kube_paths.PODS,
@@ -155,12 +153,11 @@ class _Cluster:
         )
         return {each["metadata"]["name"]: each["metadata"].get("labels") or {} for each in found if each}
 
-    def if_installed(self, kinds: Collection[str], namespaces: Collection[str]) -> list[Object]:
-        """List a tool's objects if it is installed. Otherwise a team would be told that it may not read them."""
-        kind = next(iter(kinds))
-        group = kube_paths.root(_RESOURCES[kind].api_version)
-        is_installed = namespaces and any(self._read(kind, _ALL, lambda api, _: [api.get(group)]))
-        return self.objects(kinds, namespaces) if is_installed else []
+    def scalers(self, namespaces: Collection[str]) -> list[Object]:
+        """List KEDA's objects if it is installed. Otherwise a team would be told that it may not read them."""
+        group = kube_paths.root(_KEDA["ScaledObject"].api_version)
+        is_installed = namespaces and any(self._read("ScaledObject", _ALL, lambda api, _: [api.get(group)]))
+        return self.objects(_KEDA, namespaces) if is_installed else []
 
     def first_store(self) -> str:
         found = self._read(
@@ -267,9 +264,7 @@ def _complete(
     moving = _namespaces(replaced | {name for name in referenced if leftovers.is_stored(scene, name)})
     listed = moving | (_namespaces(referenced) if scene.manifests else set())
     secrets = {name: each for namespace in listed for name, each in cluster.secrets(namespace, replaced).items()}
-    live = [*scene.live, *_pods(cluster, scene, moving), *cluster.if_installed(_KEDA, _namespaces(replaced))]
-    if any(workload.options for workload in workloads):
-        live += cluster.if_installed(_VELERO, [_ALL])  # a Schedule is in Velero's namespace
+    live = [*scene.live, *_pods(cluster, scene, moving), *cluster.scalers(_namespaces(replaced))]
     outages = [*cluster.outages(), *why_unavailable(scene.stored.values())]
     return Examined(replace(scene, live=live, live_secrets=secrets, unread=cluster.gaps(), outages=outages), workloads)
 
