@@ -13,6 +13,7 @@ from raftsafe.client.connection import Connection
 from raftsafe.client.http import Client
 from raftsafe.control.injector.patch import InjectorSettings
 from raftsafe.control.injector.serving.changes import ChangeFinder
+from raftsafe.control.injector.serving.execs import PrefixFinder
 from raftsafe.control.injector.serving.policies import PolicyReader
 from raftsafe.control.injector.serving.server import application
 from raftsafe.install import installation, manifests
@@ -41,7 +42,8 @@ def admitting_cluster(folder: Path) -> Iterator[ControlPlane]:
         with Store(plane) as store, kubelet.as_pod(store), _as_safe_control(plane, store) as client:
             changes = ChangeFinder(api.get, lambda name: client.get(routes.HISTORY, name).data)
             injector = InjectorSettings("sidecar", "node:8400")
-            app = application(injector, "raftsafe", lambda: True, PolicyReader(api), find_changed=changes)
+            finders = {"find_changed": changes, "find_prefix": PrefixFinder(api)}
+            app = application(injector, "raftsafe", lambda: True, PolicyReader(api), **finders)
             with serving(app, context) as url:
                 _register_webhook(plane, url)
                 yield plane
@@ -56,7 +58,7 @@ def _as_safe_control(plane: ControlPlane, store: Store) -> Client:
 
 def _register_webhook(plane: ControlPlane, url: str) -> None:
     hooks, bundle = manifests.webhook("raftsafe"), base64.b64encode(plane.ca_file.read_bytes()).decode()
-    hooks["webhooks"] = hooks["webhooks"][:2]
+    hooks["webhooks"] = [hook for hook in hooks["webhooks"] if not hook["name"].startswith(("updates.", "quorum."))]
     validating = manifests.webhook("raftsafe", installation.VALIDATING)
     for hook in (*hooks["webhooks"], *validating["webhooks"]):
         hook["clientConfig"] = {"url": url + hook["clientConfig"]["service"]["path"], "caBundle": bundle}

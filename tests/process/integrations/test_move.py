@@ -4,11 +4,14 @@ import base64
 import itertools
 import json
 import re
+import ssl
 import time
 
 import pytest
 import yaml
+from aiohttp import web
 
+from ..cluster.webhook import serving
 from .helm_releases import Terminal, admitting_cluster
 
 NUMBERS = itertools.count()
@@ -196,8 +199,8 @@ def test_the_pods_go_back_to_an_outdated_secret_only_with_a_move_back(plane, tmp
 
 
 def test_a_rollback_to_before_the_second_move_is_denied_and_a_move_back_is_not(plane, tmp_path):
-    web = TEMPLATES["web"].replace("envFrom: [", "envFrom: [{secretRef: {name: api}}, ")
-    release = Release(plane, tmp_path, web=web)
+    with_two_secrets = TEMPLATES["web"].replace("envFrom: [", "envFrom: [{secretRef: {name: api}}, ")
+    release = Release(plane, tmp_path, web=with_two_secrets)
     release.run("kubectl create secret generic api --from-literal key=first-key")
     release.run(f"safe move {release.namespace}/api -- {UPGRADE}")
     release.deploy()
@@ -430,3 +433,32 @@ def test_in_a_mixed_cluster_the_nodes_of_the_pods_choose_the_entrypoint(plane, t
     plane.http.post(f"/api/v1/namespaces/{release.namespace}/pods", json=pod).raise_for_status()
     assert "keep the pods on arm64" in release.move()
     assert "/web:1@arm64" in release.file.read_text()
+
+
+def test_the_kubelet_gets_a_hook_of_velero_with_the_launcher_and_other_commands_as_they_are(plane, tmp_path):
+    async def refuse(request):
+        return web.Response(status=400, text=f"the kubelet got `{' '.join(request.query.getall('command'))}`")
+
+    kubelet = web.Application()
+    kubelet.router.add_route("*", "/exec/{rest:.*}", refuse)
+    (context := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)).load_cert_chain(plane.folder / "server.pem")
+    release = Release(plane, tmp_path).moved()
+    template = release.get("deployments/web", "apis/apps/v1")["spec"]["template"]
+    with serving(kubelet, context) as url:
+        endpoints = {"kubeletEndpoint": {"Port": int(url.rpartition(":")[2])}}
+        status = {"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}], "daemonEndpoints": endpoints}
+        plane.create("/api/v1/nodes", metadata={"name": "hooks"}, status=status)
+        pods = f"/api/v1/namespaces/{release.namespace}/pods"
+        plane.create(
+            pods, metadata=template["metadata"] | {"name": "web"}, spec=template["spec"] | {"nodeName": "hooks"}
+        )
+
+        def executed_by(account):
+            user = f"--as system:serviceaccount:ops:{account} --as-group system:masters"
+            return release.run(f"kubectl {user} exec web -c app -- /dump all", 1)
+
+        try:
+            assert "got `/.raftsafe/variables/..safe-env --exec /.raftsafe /dump all`" in executed_by("velero")
+            assert "got `/dump all`" in executed_by("runner")
+        finally:
+            plane.http.delete("/api/v1/nodes/hooks").raise_for_status()
