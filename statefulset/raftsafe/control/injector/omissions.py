@@ -21,7 +21,7 @@ def dropped(kind: str, stored: Mapping[str, Any], workload: Mapping[str, Any], n
     template = template_of(kind, workload)
     if secret_names.inject_setting(template) == "false":
         return []
-    still_needed = secret_names.replaced(template_of(kind, stored)) & secret_names.referenced(template)
+    still_needed = secret_names.replaced(template_of(kind, stored)).intersection(secret_names.referenced(template))
     names = still_needed - secret_names.replaced(template) - secret_names.exempted(template)
     return sorted(filter(is_secret, (f"{namespace}/{name}" for name in names)))
 

@@ -4,7 +4,7 @@ Flagger gives its primary pods the annotations of the original template, but poi
 of the Secrets. Such a *copy* is replaced like its original.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from raftsafe.control.injector import pods
@@ -42,18 +42,20 @@ def _annotations(pod: Pod) -> Mapping[str, str]:
     return (pod.get("metadata") or {}).get("annotations") or {}
 
 
-def referenced(pod: Pod) -> set[str]:
-    """Return the Secrets that the pod's variables and volumes refer to."""
-    names = {name for container in pods.containers(pod) for name in environment.secret_names(container)}
-    names.update(name for volume in pod["spec"].get("volumes") or () for name in volumes.secret_names(volume))
-    return names
+def referenced(pod: Pod) -> Iterator[str]:
+    """Yield the Secrets that the pod's variables and volumes refer to."""
+    for container in pods.containers(pod):
+        yield from environment.secret_names(container)
+    for volume in pod["spec"].get("volumes") or ():
+        yield from volumes.secret_names(volume)
 
 
-def flagger_copies(pod: Pod, referenced_names: Collection[str]) -> dict[str, str]:
+def flagger_copies(pod: Pod, references: Iterable[str]) -> dict[str, str]:
     """Return, for each referenced Secret that is Flagger's copy of a listed one, the name of its original."""
     if _FLAGGER_ID not in _annotations(pod):
         return {}
     originals = listed(pod)
+    referenced_names = set(references)
     # Flagger changes all references to a Secret, or none. A listed name stands for itself.
     copies = {name + FLAGGER_SUFFIX: name for name in originals.difference(referenced_names)}
     return {copy: name for copy, name in copies.items() if copy in referenced_names and copy not in originals}
@@ -61,4 +63,4 @@ def flagger_copies(pod: Pod, referenced_names: Collection[str]) -> dict[str, str
 
 def replaced(pod: Pod) -> set[str]:
     """Return the Secrets that the pod refers to, and gets from the store."""
-    return referenced(pod) & listed(pod) if inject_setting(pod) == "true" else set()
+    return listed(pod).intersection(referenced(pod)) if inject_setting(pod) == "true" else set()
