@@ -13,7 +13,7 @@ from multidict import CIMultiDict
 
 from raftsafe.model.api import requests, routes
 from raftsafe.model.errors import Rejected
-from raftsafe.node.api import apply, backup, context, restore, rotate, secret_reads, secrets, values
+from raftsafe.node.api import apply, backup, context, go_back, put, restore, rotate, secret_reads, secrets, values
 from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.api.audit import AdminAudit
 from raftsafe.node.api.limits import RequestLimits
@@ -37,17 +37,17 @@ PODS = (FIRST_POD, SECOND_POD, PINNED_POD)
 """The first pod of a workload that reloads, another pod of it, and one that has read the secret at startup."""
 SECOND_MS, HOUR_MS, DAY_MS = 1000, 3_600_000, 86_400_000
 HANDLERS = {
-    routes.PUT_SECRET.action: secrets.put,
+    routes.PUT_SECRET.action: put.put,
     routes.PATCH_SECRET.action: values.patch,
     routes.APPLY.action: apply.apply,
     routes.GRANTS.action: secrets.grants,
     routes.HISTORY.action: secret_reads.history,
-    routes.ROLLBACK.action: secrets.rollback,
+    routes.ROLLBACK.action: go_back.rollback,
     routes.RESTORE.action: restore.restore,
     routes.DELETE_SECRET.action: secrets.delete,
     routes.UNDELETE.action: secrets.undelete,
     routes.PURGE.action: secrets.purge,
-    routes.UNDO.action: secrets.undo,
+    routes.UNDO.action: go_back.undo,
     routes.ROTATE.action: rotate.rotate,
 }
 

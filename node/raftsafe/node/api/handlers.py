@@ -20,6 +20,8 @@ from raftsafe.node.api import (
     cluster,
     context,
     decoding,
+    go_back,
+    put,
     quotas,
     recovery,
     restore,
@@ -87,14 +89,14 @@ def _bind[Body, Query: Request, Answer](
 
 HANDLERS: Final = dict(
     (
-        _bind(routes.PUT_SECRET, secrets.put),
+        _bind(routes.PUT_SECRET, put.put),
         _bind(routes.GET_SECRET, secret_reads.get),
         _bind(routes.PATCH_SECRET, values.patch),
         _bind(routes.DELETE_SECRET, secrets.delete),
         _bind(routes.UNDELETE, secrets.undelete),
         _bind(routes.PURGE, secrets.purge),
-        _bind(routes.ROLLBACK, secrets.rollback),
-        _bind(routes.UNDO, secrets.undo),
+        _bind(routes.ROLLBACK, go_back.rollback),
+        _bind(routes.UNDO, go_back.undo),
         _bind(routes.ROTATE, rotate.rotate),
         _bind(routes.HISTORY, secret_reads.history),
         _bind(routes.VALUE, values.get_value),
