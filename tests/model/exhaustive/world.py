@@ -13,7 +13,18 @@ from multidict import CIMultiDict
 
 from raftsafe.model.api import requests, routes
 from raftsafe.model.errors import Rejected
-from raftsafe.node.api import apply, backup, context, go_back, put, restore, rotate, secret_reads, secrets, values
+from raftsafe.node.api import (
+    apply,
+    backup,
+    context,
+    go_back,
+    patch,
+    put,
+    restore,
+    rotate,
+    secret_reads,
+    secrets,
+)
 from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.api.audit import AdminAudit
 from raftsafe.node.api.limits import RequestLimits
@@ -38,7 +49,7 @@ PODS = (FIRST_POD, SECOND_POD, PINNED_POD)
 SECOND_MS, HOUR_MS, DAY_MS = 1000, 3_600_000, 86_400_000
 HANDLERS = {
     routes.PUT_SECRET.action: put.put,
-    routes.PATCH_SECRET.action: values.patch,
+    routes.PATCH_SECRET.action: patch.patch,
     routes.APPLY.action: apply.apply,
     routes.GRANTS.action: secrets.grants,
     routes.HISTORY.action: secret_reads.history,

@@ -3,8 +3,9 @@
 server.py     listens; middleware.py applies limits.py, auth.py and audit.py to every request
 handlers.py   connects each route to its handler; decoding.py validates, and problems.py reports errors
 admin_api.py  has what all handlers share; interfaces.py declares what they need from the node
-put.py        writes one secret; apply.py writes many, and rotate.py rotates one
+put.py        writes one secret, and patch.py a part of it; apply.py writes many, and rotate.py rotates one
               go_back.py rolls back and undoes; secrets.py deletes, undeletes, purges and grants
+              write_checks.py has the checks that a put, a patch and an apply share
               batch_rights.py checks the permissions for the secrets of an apply
               comparison.py tells a preview which fields would stay the same
               refusals.py refuses values that are certain to be unusable

@@ -38,15 +38,8 @@ from raftsafe.node.api import (
 )
 from raftsafe.node.api.admin_api import UNCHANGED_RESULT, AdminApi, Call, effects_on_secret, raise_if_rejected
 from raftsafe.node.api.logins import password_fields
-from raftsafe.node.api.values import (
-    GENERATE_COST,
-    RepeatGuard,
-    check_passwords,
-    check_write,
-    comparer,
-    fields_to_compare,
-    with_warnings,
-)
+from raftsafe.node.api.values import GENERATE_COST, comparer, fields_to_compare
+from raftsafe.node.api.write_checks import RepeatGuard, check_passwords, check_write, with_warnings
 from raftsafe.node.store import authors, commands
 from raftsafe.node.store.commands import Origin
 from raftsafe.node.store.quotas import NO_USAGE, limit_of

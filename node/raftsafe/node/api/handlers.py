@@ -21,6 +21,7 @@ from raftsafe.node.api import (
     context,
     decoding,
     go_back,
+    patch,
     put,
     quotas,
     recovery,
@@ -91,7 +92,7 @@ HANDLERS: Final = dict(
     (
         _bind(routes.PUT_SECRET, put.put),
         _bind(routes.GET_SECRET, secret_reads.get),
-        _bind(routes.PATCH_SECRET, values.patch),
+        _bind(routes.PATCH_SECRET, patch.patch),
         _bind(routes.DELETE_SECRET, secrets.delete),
         _bind(routes.UNDELETE, secrets.undelete),
         _bind(routes.PURGE, secrets.purge),

@@ -23,6 +23,7 @@ from raftsafe.node.api import (
     auth,
     context,
     values,
+    write_checks,
 )
 from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.api.window import SLOT_BYTES
@@ -123,15 +124,15 @@ async def _put(
     if body.grants is not None:
         await auth.require(api.services, routes.UPDATE_GRANT, name)
         context.current().grants[name] = {"set": body.grants}
-    await values.require_right_for_applier(api, name, body)
+    await write_checks.require_right_for_applier(api, name, body)
     _reject_if_expired(api, body, origin)
     attributes = _attributes_to_write(body)
     if api.services.store.answered(origin["rid"]) is None:  # a retry gets its first result
-        await values.check_write(api, name, body, body.fields, attributes, commands.time_ms(origin))
-    warnings = values.check_passwords(api, name, body.fields)
+        await write_checks.check_write(api, name, body, body.fields, attributes, commands.time_ms(origin))
+    warnings = write_checks.check_passwords(api, name, body.fields)
     if (body.overlap and body.applier) or ((body.overlap or body.canary) and _has_applier(record)):
         answer = await _put_with_overlap(api, call, adds_canary=adds_canary)
-        return values.with_warnings(answer, warnings)
+        return write_checks.with_warnings(answer, warnings)
     command = api.sealed_put(
         origin,
         name,
@@ -148,16 +149,16 @@ async def _put(
     requests.check_grants(body.grants)
     if is_tentative:
         command = replace(command, based_on=0 if record is None else record.index)
-        answer = await api.commit_tentative(values.RepeatGuard(api, name).keeping_way_back(command))
+        answer = await api.commit_tentative(write_checks.RepeatGuard(api, name).keeping_way_back(command))
     else:
         del body  # see `_commit_put`
         answer = await _commit_put(api, call, command)
-    return values.with_warnings(answer, warnings)
+    return write_checks.with_warnings(answer, warnings)
 
 
 async def _commit_put(api: AdminApi, call: Call[requests.Put, Nothing], command: commands.Put) -> Written:
     """Commit a put that does not depend on what is stored, unless its canary repeats a stored value."""
-    guard = values.RepeatGuard(api, command.name)
+    guard = write_checks.RepeatGuard(api, command.name)
     if guard.needs_edit(command):
         answer = await api.edit(call, lambda origin: guard.adjust(replace(command, **origin)), command.if_version)
         return guard.report(answer)
@@ -233,7 +234,7 @@ async def _put_with_overlap(api: AdminApi, call: Call[requests.Put, Nothing], *,
         command = editor.command(record, action, replace_contents, body.if_version)
         return guard.adjust(always_canary.with_reasons(command, record, body, added=added))
 
-    guard = values.RepeatGuard(api, name)
+    guard = write_checks.RepeatGuard(api, name)
     return guard.report(await api.edit(call, build_command, body.if_version))
 
 
