@@ -6,7 +6,7 @@ admin_api.py  has what all handlers share; interfaces.py declares what they need
 put.py        writes one secret, and patch.py a part of it; apply.py writes many, and rotate.py rotates one
               go_back.py rolls back and undoes; secrets.py deletes, undeletes, purges and grants
               write_checks.py has the checks that a put, a patch and an apply share
-              batch_rights.py checks the permissions for the secrets of an apply
+              apply_commands.py builds the batch of an apply, and batch_rights.py checks its permissions
               comparison.py tells a preview which fields would stay the same
               refusals.py refuses values that are certain to be unusable
               always_canary.py adds the canary that a secret requires
