@@ -6,7 +6,7 @@ import msgpack
 from msgspec.structs import replace
 
 from raftsafe.node.delivery.hub import Hub
-from raftsafe.node.delivery.subscriber import Subscription
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.node.store.canary import Canary
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire.protocol import ClientProtocol

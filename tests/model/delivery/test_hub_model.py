@@ -16,8 +16,8 @@ from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invaria
 from msgspec.structs import replace
 
 from raftsafe.model.attributes import Attributes
+from raftsafe.node.delivery.actions import Close, Send
 from raftsafe.node.delivery.hub import Hub
-from raftsafe.node.delivery.subscriber import Close, Send
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire.protocol import ClientProtocol
 

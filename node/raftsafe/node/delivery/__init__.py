@@ -2,6 +2,7 @@
 
 server.py     accepts streams; greeter.py authenticates them, and connection.py reads and writes one
 hub.py        decides what to send, without I/O; hub_runner.py runs it on the event loop
+subscriber.py has the hub's state for one stream; subscription.py begins it, and actions.py has the hub's results
 offers.py     offers one secret to one stream; subscriber_sync.py brings a whole stream up to date
 policy.py     decides access; explain.py puts its decision into words, and trail.py audits deliveries
 first_set.py  keeps a new pod from starting with an outdated secret; canary_gate.py lets it wait for a canary

@@ -22,7 +22,7 @@ from raftsafe.node.delivery.first_set import FirstSet
 from raftsafe.node.delivery.hub_runner import HubRunner
 from raftsafe.node.delivery.refusals import OVER_LIMIT_RETRY_MS, Refusals
 from raftsafe.node.delivery.roster import Roster
-from raftsafe.node.delivery.subscriber import Subscription
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.node.delivery.verifiers import Verifier
 from raftsafe.node.tokens.verify import Workload
 from raftsafe.sidecar.wire import messages as m

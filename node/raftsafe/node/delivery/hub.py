@@ -19,12 +19,14 @@ from raftsafe.model.attributes import NONE
 from raftsafe.node.base.histogram import Histogram
 from raftsafe.node.crypto.decryptor import Decryptor
 from raftsafe.node.delivery import policy, reused
+from raftsafe.node.delivery.actions import Action, Close
 from raftsafe.node.delivery.indexes import GrantIndex, ValidityTimers, WideGrants
 from raftsafe.node.delivery.offers import Moment, SyncContext
 from raftsafe.node.delivery.registry import SubscriberRegistry
 from raftsafe.node.delivery.secret_frames import SecretFrames
-from raftsafe.node.delivery.subscriber import Action, Close, Subscriber, Subscription
+from raftsafe.node.delivery.subscriber import Subscriber
 from raftsafe.node.delivery.subscriber_sync import MAX_QUEUED_BYTES, SubscriberSync
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.node.delivery.verifiers import Verifiers
 from raftsafe.node.store.changes import Change
 from raftsafe.node.store.records import Record

@@ -12,11 +12,12 @@ from collections.abc import Callable
 from typing import Final
 
 from raftsafe.node.base.clock import Clock
+from raftsafe.node.delivery.actions import Action, DecryptionFailed, Send, Withheld
 from raftsafe.node.delivery.connection import Connection, Limits
 from raftsafe.node.delivery.hub import Hub
 from raftsafe.node.delivery.refusals import DeliveryAudit
 from raftsafe.node.delivery.roster import Roster
-from raftsafe.node.delivery.subscriber import Action, DecryptionFailed, Send, Subscription, Withheld
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.node.delivery.trail import MAX_CLAIMED_VERSIONS, Trail
 from raftsafe.node.store.changes import Change, per_namespace
 from raftsafe.node.tokens.verify import Workload

@@ -15,9 +15,10 @@ from typing import Final
 from msgspec import Struct
 
 from raftsafe.node.delivery import policy, reused, trials
+from raftsafe.node.delivery.actions import Action, DecryptionFailed, Send, Withheld
 from raftsafe.node.delivery.indexes import GrantIndex, WideGrants
 from raftsafe.node.delivery.secret_frames import FrameFailure, SecretFrames
-from raftsafe.node.delivery.subscriber import Action, DecryptionFailed, Send, Subscriber, Withheld
+from raftsafe.node.delivery.subscriber import Subscriber
 from raftsafe.node.store.records import Record
 from raftsafe.node.store.store import Store
 from raftsafe.sidecar.wire import messages as m

@@ -12,7 +12,8 @@ changes no file that has the same content.
 from collections.abc import Callable
 from typing import Final
 
-from raftsafe.node.delivery.subscriber import LostVersion, Subscriber, Subscription
+from raftsafe.node.delivery.subscriber import LostVersion, Subscriber
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.node.store.records import Record
 from raftsafe.sidecar.wire import reasons
 

@@ -1,18 +1,16 @@
-"""Defines a subscriber, which is the hub's state for one sidecar's stream, and the actions that the hub returns.
+"""Defines a subscriber, which is the hub's state for one sidecar's stream.
 
 10 000 subscribers are in memory at once, so they have slots, and what most of them never need is None.
 """
 
 import sys
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field, replace
-from typing import Final, NamedTuple
-
-from msgspec import Struct
+from dataclasses import dataclass, replace
+from typing import Final
 
 from raftsafe.node.delivery import policy
 from raftsafe.node.delivery.receipts import Receipt
-from raftsafe.node.delivery.verifiers import Verifier
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.node.store.records import Record
 from raftsafe.sidecar.wire import messages as m
 
@@ -22,114 +20,6 @@ MAX_PENDING_NAMES: Final = 256
 """With more changed names than this, a full pass over a subscriber needs less memory and is about as fast."""
 MAX_UNANSWERED_SYNCS: Final = 64
 """The most receipts that a sidecar can have credit for. Those do not count toward its rate limit."""
-
-
-@dataclass(frozen=True, slots=True)
-class Subscription:
-    """A verified identity, and what its HELLO asked for."""
-
-    namespace: str
-    serviceaccount: str
-    pod: str
-    instance: str
-    """Identifies the sidecar's process."""
-    agent: str = ""
-    have: Mapping[str, int] = field(default_factory=dict)
-    """The versions that it claims to have in its files."""
-    want: frozenset[str] = frozenset()
-    """The secrets that it asks for. Empty means those of its namespace, and those in `named`."""
-    mode: str = "run"
-    """"run" for a sidecar, and "init" for an init container."""
-    pinned: frozenset[str] = frozenset()
-    """The secrets that its application reads only at startup."""
-    named: frozenset[str] = frozenset()
-    """The secrets that the pod's variables and rendered files name."""
-    optional: frozenset[str] = frozenset()
-    """The secrets in `want` or `named` that the pod does not wait for."""
-    excluded: frozenset[str] = frozenset()
-    """The secrets that it does not want, even if they are granted."""
-    resumed: bool = False
-    """Whether it has received secrets from this store before."""
-    former: tuple[str, ...] = ()
-    """The secrets in its files, if those are from another store."""
-    kept: frozenset[str] = frozenset()
-    """The secrets that it has from a lost store."""
-    inherited: tuple[str, ...] = ()
-    """The secrets in its files, if this store was restored from the one that they came from."""
-    removed: Mapping[str, int] = field(default_factory=dict)
-    """The last versions of secrets that were removed from its files."""
-    pod_uid: str = ""
-    """The UID in its token, or "" if the token is bound to no pod."""
-    tries_at_startup: bool = False
-    """Whether it may start with a version on trial. That needs a pod UID, by which its health is looked up."""
-    is_new: bool = False
-    """Whether it has no files yet, so that its application has not started."""
-    notify_kind: str = ""
-    """How it notifies its application, or "" if it does not report that."""
-    verifies: bool = False
-    """Whether it reports that it has a `verify` check."""
-    holds: bool = False
-    """Whether that check has `hold=yes`."""
-    watches_reads: bool = False
-    """Whether that check fails until the application has reread the versions on trial."""
-    written: Mapping[str, int] = field(default_factory=dict)
-    """When each version in `have` was written, as far as the sidecar knows."""
-    doubtful_after_ms: int | None = None
-    """If it does not know, a version that the store has written after this time may differ from the pod's."""
-
-    @property
-    def verifier(self) -> Verifier | None:
-        """What its check covers, or None without a check. An init container runs none."""
-        if not self.verifies or self.mode == "init":
-            return None
-        return Verifier(self.namespace, self.serviceaccount, self.want, self.named, self.excluded)
-
-
-class Send(Struct, frozen=True, gc=False):
-    """Append this frame to the subscriber's stream. Others may get the same object."""
-
-    subscriber: int
-    frame: bytes
-    record: Record | None = None
-    """The version whose value is in the frame, for the audit log."""
-
-    def __repr__(self) -> str:
-        """Omit the frame, which may contain a value."""
-        return f"Send({self.subscriber}, {len(self.frame)} bytes)"
-
-    def __getitem__(self, index: int | slice) -> object:
-        """Allow indexing and unpacking, as the other actions do."""
-        return (self.subscriber, self.frame, self.record)[index]
-
-    def __len__(self) -> int:
-        return len(self.__struct_fields__)
-
-
-class Close(NamedTuple):
-    """End this subscriber's stream; it has already been unsubscribed."""
-
-    subscriber: int
-    reason: str
-
-
-class Withheld(NamedTuple):
-    """Audit that a subscriber does not get a secret which it asked for or had. Reported once per reason code."""
-
-    subscriber: int
-    name: str
-    code: str
-
-
-class DecryptionFailed(NamedTuple):
-    """Log that a value could not be decrypted with this node's keys."""
-
-    name: str
-    version: int
-    error: str
-    """The type of the error. Its text is omitted, because it may quote the value."""
-
-
-Action = Send | Close | Withheld | DecryptionFailed
 
 
 @dataclass(slots=True)

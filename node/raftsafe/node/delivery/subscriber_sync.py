@@ -13,8 +13,9 @@ The hub schedules the passes and limits the work in each slice. Costs are in its
 from typing import Final
 
 from raftsafe.node.delivery import policy
+from raftsafe.node.delivery.actions import Action
 from raftsafe.node.delivery.offers import BYTES_PER_UNIT, CHECK_COST, COUNTERS, SEND_COST, Moment, Offers, SyncContext
-from raftsafe.node.delivery.subscriber import Action, Subscriber
+from raftsafe.node.delivery.subscriber import Subscriber
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names, reasons
 

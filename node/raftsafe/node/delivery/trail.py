@@ -21,7 +21,7 @@ from raftsafe.node.audit.sink import Owner
 from raftsafe.node.base.clock import Clock
 from raftsafe.node.delivery import policy
 from raftsafe.node.delivery.connection import Connection
-from raftsafe.node.delivery.subscriber import Subscription
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.node.store.records import Record
 from raftsafe.node.tokens.verify import DOMAIN, Workload
 

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from raftsafe.dev import reviews
 from raftsafe.model.canaries import Step, Way
-from raftsafe.node.delivery.subscriber import Subscription
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.node.store.plan import Participant
 from raftsafe.sidecar.files import in_use
 from raftsafe.sidecar.files.inventory import Inventory, SavedState

@@ -6,7 +6,7 @@ import dataclasses
 from typing import NamedTuple
 
 from raftsafe.applier.mysql_slots import two_of
-from raftsafe.node.delivery.subscriber import Send
+from raftsafe.node.delivery.actions import Send
 
 from ....fakes.plans import plan_of
 from ..world import APPLIER

@@ -7,7 +7,8 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from raftsafe.node.delivery import canary_gate, policy, trials
-from raftsafe.node.delivery.subscriber import Subscriber, Subscription
+from raftsafe.node.delivery.subscriber import Subscriber
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.sidecar.settings.notify_rule import RESTART_DUE
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire import names

@@ -4,8 +4,9 @@ import pytest
 
 from raftsafe.node.crypto.keyring import Keyring
 from raftsafe.node.crypto.rootkey import RootKey
+from raftsafe.node.delivery.actions import Send
 from raftsafe.node.delivery.hub import Hub
-from raftsafe.node.delivery.subscriber import Send, Subscription
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.node.store import commands
 from raftsafe.node.store.command_bytes import encode
 from raftsafe.node.store.store import Store

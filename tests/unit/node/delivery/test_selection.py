@@ -4,7 +4,7 @@ import pytest
 
 from raftsafe.node.delivery import hub
 from raftsafe.node.delivery.rollout import concerns
-from raftsafe.node.delivery.subscriber import Subscription
+from raftsafe.node.delivery.subscription import Subscription
 
 ALL = ("*/*",)
 

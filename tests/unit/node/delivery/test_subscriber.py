@@ -1,4 +1,6 @@
-from raftsafe.node.delivery.subscriber import Send, Subscriber, Subscription
+from raftsafe.node.delivery.actions import Send
+from raftsafe.node.delivery.subscriber import Subscriber
+from raftsafe.node.delivery.subscription import Subscription
 
 
 def test_receipt_is_a_copy():

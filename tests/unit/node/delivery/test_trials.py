@@ -5,7 +5,8 @@ import pytest
 from raftsafe.model.canaries import Way
 from raftsafe.node.delivery import trials
 from raftsafe.node.delivery.hub import Hub
-from raftsafe.node.delivery.subscriber import Subscriber, Subscription
+from raftsafe.node.delivery.subscriber import Subscriber
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.node.store import commands as c
 from raftsafe.node.store.levels import NEWEST
 from raftsafe.node.writes.generated.steps import next_step

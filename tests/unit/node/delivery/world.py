@@ -2,9 +2,10 @@
 
 from typing import Any
 
+from raftsafe.node.delivery.actions import Close, DecryptionFailed, Send, Withheld
 from raftsafe.node.delivery.hub import Hub
 from raftsafe.node.delivery.receipts import Receipt
-from raftsafe.node.delivery.subscriber import Close, DecryptionFailed, Send, Subscription, Withheld
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.node.tokens.verify import Workload
 from raftsafe.sidecar.wire import messages as m
 from raftsafe.sidecar.wire.frames import FrameReader

@@ -6,7 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from raftsafe.model.attributes import KEPT, NONE
-from raftsafe.node.delivery.subscriber import Send, Subscription
+from raftsafe.node.delivery.actions import Send
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.node.rotations import turns
 from raftsafe.node.rotations.report import Tally
 from raftsafe.node.store import commands as c

@@ -17,7 +17,7 @@ from raftsafe.node.crypto.keyring import Keyring
 from raftsafe.node.crypto.rootkey import RootKey
 from raftsafe.node.delivery import policy
 from raftsafe.node.delivery.hub import Hub
-from raftsafe.node.delivery.subscriber import Subscription
+from raftsafe.node.delivery.subscription import Subscription
 from raftsafe.node.kube import census
 from raftsafe.node.rotations import driver
 from raftsafe.node.store import commands as c
