@@ -15,6 +15,7 @@ put.py        writes one secret, and patch.py a part of it; apply.py writes many
               side_effects.py and rollbacks.py refuse what would not do what its author meant
               applier_settings.py and recovery_key.py refuse what would end a login, or the backups
 values.py     decrypts stored values; secret_reads.py and views.py serve only metadata
+              stored_fields.py decrypts for the checks of a write, and tolerates a damaged version
               authorship.py and version_changes.py tell who wrote each version, and what it changed
               canary_views.py shows a canary's plan and verdict
 workloads.py  explains grants and rollouts; privacy.py hides the pods of other namespaces

@@ -23,7 +23,8 @@ from raftsafe.node.api import (
     repeats,
 )
 from raftsafe.node.api.admin_api import AdminApi
-from raftsafe.node.api.values import comparer, fields_to_compare
+from raftsafe.node.api.stored_fields import fields_to_compare
+from raftsafe.node.api.values import comparer
 from raftsafe.node.api.write_checks import RepeatGuard
 from raftsafe.node.store import authors, commands
 from raftsafe.node.store.commands import Origin
@@ -94,7 +95,7 @@ def build_batch(
 
 def _check_import(api: AdminApi, secret: Declared, record: Record | None, *, compare: bool) -> None:
     if secret.imported and record is not None and not secret.allow_suspicious:
-        decrypt = functools.partial(fields_to_compare, api, secret.name)
+        decrypt = functools.partial(fields_to_compare, api.services, secret.name)
         comebacks.refuse_outdated_import(record, secret.fields, decrypt if compare else None)
 
 
@@ -110,7 +111,7 @@ def _with_comebacks(api: AdminApi, secret: Declared, record: Record | None, orig
     is_safesecret = is_by_safe_control(api, origin)
     if record is None or not (is_safesecret or secret.generate):
         return secret
-    decrypt = functools.partial(fields_to_compare, api, secret.name)
+    decrypt = functools.partial(fields_to_compare, api.services, secret.name)
     if is_safesecret:
         comebacks.refuse_replaced(record, supplied_values(secret), decrypt)
     # Whoever deletes a secret and applies a file again asks for new values, unlike a tool that recreates a SafeSecret.

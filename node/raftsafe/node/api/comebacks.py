@@ -16,8 +16,8 @@ from raftsafe.node.api.reverts import Fields, is_equal
 from raftsafe.node.store import authors, commands, preserved
 from raftsafe.node.store.records import DELETED, SUPERSEDED, UNDONE, Record, Version
 
-type Decrypt = Callable[[Version], Fields | None]
-"""Returns None for a damaged version."""
+type Decrypt = Callable[[Version], Fields]
+"""Returns no fields for a damaged version."""
 
 
 def must_preserve(
@@ -72,7 +72,7 @@ def generated_values(record: Record, fields: Collection[str], decrypt: Decrypt, 
         if version.version > settled.version or version.mark in (SUPERSEDED, UNDONE) or version.recipe is None:
             continue
         if returning := missing.intersection(version.recipe.generate or ()):
-            stored = decrypt(version) or {}
+            stored = decrypt(version)
             found |= {field: stored[field] for field in returning & stored.keys()}
             missing -= returning
     return found
@@ -128,7 +128,7 @@ def _may_have_forgotten_import(record: Record) -> bool:
 
 
 def _differing(record: Record, values: Mapping[str, bytes | None], decrypt: Decrypt) -> dict[str, bytes | None]:
-    current = decrypt(record.content()) or {}
+    current = decrypt(record.content())
     return {field: value for field, value in values.items() if not is_equal(value, current.get(field))}
 
 
@@ -145,7 +145,7 @@ def _find_replaced(
         return None
     holders: dict[str, set[int]] = {field: set() for field in changed}
     for version in versions:
-        stored = decrypt(version) or {}
+        stored = decrypt(version)
         for field, value in changed.items():
             if is_equal(value, stored.get(field)):
                 holders[field].add(version.version)

@@ -15,9 +15,8 @@ from raftsafe.model.errors import DOCS, Rejected
 from raftsafe.model.kube.documents import Document
 from raftsafe.node.api import authorship, comebacks, reverts
 from raftsafe.node.api.interfaces import Services
-from raftsafe.node.crypto.primitives import NotAuthentic
+from raftsafe.node.api.stored_fields import fields_to_compare
 from raftsafe.node.store import commands
-from raftsafe.node.store.records import Record, Version
 
 _ROUTES: Final = (
     routes.PUT_SECRET,
@@ -64,7 +63,7 @@ def refuse_reverted(services: Services, command: commands.Command, specs: dict[s
         declared = _unseal(services, name, specs[name])
         if before is None or declared is None:
             continue
-        decrypt = functools.partial(_decrypt, services, name)
+        decrypt = functools.partial(fields_to_compare, services, name)
         if part := reverts.reverted_part(declared, before, changed[name], decrypt, is_emergency=is_emergency):
             raise _refusal(name, part, list(declared.values))
 
@@ -78,7 +77,7 @@ def with_preserved(services: Services, command: commands.Command, declared: Cont
     def marked[Part: commands.Command](part: Part) -> Part | commands.Put:
         if not isinstance(part, commands.Put) or (record := services.store.get(part.name)) is None:
             return part
-        decrypt = functools.partial(_decrypt, services, part.name)
+        decrypt = functools.partial(fields_to_compare, services, part.name)
         is_needed = comebacks.must_preserve(record, part, decrypt, has_safesecret=part.name in declared)
         return replace(part, preserves=True) if is_needed else part
 
@@ -86,13 +85,6 @@ def with_preserved(services: Services, command: commands.Command, declared: Cont
         return marked(command)
     changes = tuple(map(marked, command.changes))
     return command if changes == command.changes else replace(command, changes=changes)
-
-
-def _decrypt(services: Services, name: str, content: Record | Version | commands.Put) -> reverts.Fields:
-    try:
-        return services.decryptor.open_value(name, content.generation, content.write_id, content.sealed)
-    except NotAuthentic:  # a write must be able to replace a damaged version
-        return {}
 
 
 def _unseal(services: Services, name: str, spec: Document) -> reverts.Declaration | None:

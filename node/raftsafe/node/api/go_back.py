@@ -21,6 +21,7 @@ from raftsafe.node.api import (
     values,
 )
 from raftsafe.node.api.admin_api import AdminApi, Call
+from raftsafe.node.api.stored_fields import fields_to_compare
 from raftsafe.node.store import commands, effects
 from raftsafe.node.store.commands import Origin
 from raftsafe.node.store.records import Record, Version
@@ -77,7 +78,7 @@ def _resolve_rollback(api: AdminApi, name: str, body: requests.Rollback, origin:
     chosen = way_back.default_version(secret_reads.history_of(api, record), with_grants=body.with_grants)
     is_retry = api.services.store.answered(origin["rid"]) is not None
     if not (body.with_grants or is_retry) and body.if_version in (None, record.version):
-        rollbacks.check_goes_back(record, chosen.version, functools.partial(values.fields_to_compare, api, name))
+        rollbacks.check_goes_back(record, chosen.version, functools.partial(fields_to_compare, api.services, name))
     return _Rollback(chosen.version, body.if_version or record.version, body.with_grants)
 
 

@@ -23,7 +23,8 @@ from raftsafe.node.api import (
     version_changes,
 )
 from raftsafe.node.api.admin_api import AdminApi, Call
-from raftsafe.node.api.values import GENERATE_COST, decrypt_version, digest, fields_to_compare
+from raftsafe.node.api.stored_fields import fields_to_compare
+from raftsafe.node.api.values import GENERATE_COST, decrypt_version, digest
 from raftsafe.node.api.write_checks import (
     RepeatGuard,
     check_passwords,
@@ -168,8 +169,8 @@ def _repeats_trial(api: AdminApi, record: Record, body: Patch) -> bool:
         return False
     if body.if_version not in (None, record.version) or not (body.fields or _names_layout_on_trial(record, body)):
         return False
-    stored = fields_to_compare(api, record.name, record)
-    if stored is None or body.over(record.attributes) != record.attributes:
+    stored = fields_to_compare(api.services, record.name, record)
+    if not stored or body.over(record.attributes) != record.attributes:
         return False
     removed = dict(record.settled().fields).keys() - stored.keys()
     return all(

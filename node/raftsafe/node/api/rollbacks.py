@@ -48,8 +48,8 @@ def _has_change_to_cancel(record: Record) -> bool:
     return record.trying is not None or is_staged or is_scheduled
 
 
-def _are_same_in_use(record: Record, current: Fields | None, other: Fields | None) -> bool:
+def _are_same_in_use(record: Record, current: Fields, other: Fields) -> bool:
     """Pods only accept the .previous and .next values, so the end of an overlap is no change of value."""
-    if current is None or other is None or current.keys() != other.keys():
+    if not current or current.keys() != other.keys():
         return False
     return all(is_equal(current[field], other[field]) for field in current.keys() - record.attributes.companions)

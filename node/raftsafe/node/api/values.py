@@ -21,9 +21,9 @@ from raftsafe.node.api import (
 )
 from raftsafe.node.api.admin_api import AdminApi, Call
 from raftsafe.node.api.logins import Logins
+from raftsafe.node.api.stored_fields import fields_to_compare
 from raftsafe.node.crypto.primitives import NotAuthentic
 from raftsafe.node.store.records import SUPERSEDED, UNDONE, Record, Version
-from raftsafe.node.writes.editor import Fields
 
 GENERATE_COST: Final = 10
 """The rate limit units (raftsafe.node.api.limits) for generating the value of one field."""
@@ -90,7 +90,7 @@ def revived_fields(api: AdminApi, record: Record, version: int, before: Record |
     if restored is None:
         return ()
     if restored.recipe is None or not restored.recipe.generate:  # such as a password that was imported
-        fields = fields_to_compare(api, record.name, restored)
+        fields = fields_to_compare(api.services, record.name, restored)
         return tuple(sorted(logins_of(api, before).brought_back(fields))) if before and fields else ()
     earlier_versions = [old for old in record.history if old.version < version and old.mark not in (SUPERSEDED, UNDONE)]
     accepted_digests = {
@@ -107,14 +107,6 @@ def revived_fields(api: AdminApi, record: Record, version: int, before: Record |
 def digest(value: bytes) -> bytes:
     """Hash a value, so that the time taken by a comparison does not reveal where two values differ."""
     return hashlib.sha256(value).digest()
-
-
-def fields_to_compare(api: AdminApi, name: str, content: Version | Record) -> Fields | None:
-    """Return the fields of a version, or None if it cannot be decrypted. A write must be able to replace it anyway."""
-    try:
-        return decrypt_version(api, name, content)
-    except NotAuthentic:
-        return None
 
 
 async def get_value(api: AdminApi, call: Call[Nothing, ValueQuery]) -> Value:

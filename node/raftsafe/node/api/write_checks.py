@@ -20,7 +20,8 @@ from raftsafe.node.api import (
 )
 from raftsafe.node.api.admin_api import AdminApi
 from raftsafe.node.api.logins import password_fields
-from raftsafe.node.api.values import comparer, fields_to_compare, logins_of
+from raftsafe.node.api.stored_fields import fields_to_compare
+from raftsafe.node.api.values import comparer, logins_of
 from raftsafe.node.certificates import comparison
 from raftsafe.node.store import commands, quotas
 from raftsafe.node.writes.editor import Fields
@@ -110,10 +111,10 @@ async def check_write(
         if if_version is not None and if_version < record.version:
             return  # the store answers with the conflict that the caller has asked to hear of
         settled = record.settled()
-        newest_fields = fields_to_compare(api, name, record) or {}
+        newest_fields = fields_to_compare(api.services, name, record)
         settled_fields = newest_fields
         if record.trying is not None:
-            settled_fields = {} if settled.deleted else fields_to_compare(api, name, settled) or {}
+            settled_fields = {} if settled.deleted else fields_to_compare(api.services, name, settled)
         stored = refusals.Stored(settled_fields, newest_fields, may_compare)
         not_before_ms = change.over(settled.attributes).start_ms
     if not request.allow_suspicious:
