@@ -22,7 +22,7 @@ async def annotate(
     records = [record for record in records if record.attributes.applier]
     if services.logins is None or not records:
         return tuple(secrets)
-    api.limits.charge(routes.CONSUMERS.cost + sum(len(record.sealed) for record in records) // _EXAMINED_BYTES_PER_UNIT)
+    api.limits.charge(sum(len(record.sealed) for record in records) // _EXAMINED_BYTES_PER_UNIT)
     may_read = await auth.has_optional_permission(services, replace(routes.GET_VALUE, scope="namespace"), namespace)
     found = await services.logins.find(records, compares=may_read)
     return tuple(replace(secret, risks=found[secret.name]) if secret.name in found else secret for secret in secrets)
