@@ -28,5 +28,5 @@ class PrefixFinder:
 
     def _read_pod(self, namespace: str, name: str) -> Document | None:
         """safe-control may list pods, but not get them."""
-        pods = self._api.items(kube_paths.PODS.within(namespace), fieldSelector=f"metadata.name={name}")
+        pods = self._api.items(kube_paths.PODS.within(namespace), fieldSelector=kube_paths.by_name(name))
         return next(pods, None)
