@@ -28,7 +28,7 @@ _K8UP_WORD: Final = re.compile(r"""("[^"]*"|'[^']*'|\S+)""")
 _MAX_PREFIX_WORDS: Final = len(PROBE_LAUNCHER) + 2
 
 
-def containers(pod: Pod) -> dict[str, str]:
+def _containers(pod: Pod) -> dict[str, str]:
     """Return, for each annotation with a command, the name of the container in which it runs."""
     annotations = pod["metadata"].get("annotations") or {}
     first = (pod["spec"].get("containers") or [{}])[0].get("name", "")
@@ -40,7 +40,7 @@ def containers(pod: Pod) -> dict[str, str]:
 def changed_annotations(pod: Pod, options: Options) -> dict[str, str]:
     """Return the commands whose prefix has to change. Call it with the references rewritten. Raises PodDenied."""
     changed = {}
-    for key, name in containers(pod).items():
+    for key, name in _containers(pod).items():
         text = pod["metadata"]["annotations"][key]
         prefixed = (_for_velero if key in _VELERO else _for_k8up)(text, _prefix(pod, options, name))
         if prefixed != text:

@@ -272,7 +272,6 @@ def _patch_applications(pod: Pod, options: Options, shifted: int) -> list[Operat
     receivers = set(map(id, pods.targets(pod, options.containers)))
     mount = {"name": VOLUME, "mountPath": options.path, "subPath": FILES_DIRECTORY, "readOnly": True}
     rules = variables.ContainerRules(pod, options)
-    with_backup_hook = set(backup_hooks.containers(pod).values())
     checker = check_container.name_in(options)
     for kind, offset in (("initContainers", shifted), ("containers", 0)):
         for position, container in enumerate(pod["spec"].get(kind) or ()):
@@ -282,7 +281,7 @@ def _patch_applications(pod: Pod, options: Options, shifted: int) -> list[Operat
             operations += _add_missing(f"{path}/volumeMounts", container.get("volumeMounts"), [mount])
             if container["name"] == checker and not check_container.sees_trial_file(container, options):
                 operations.append({"op": "add", "path": f"{path}/volumeMounts/-", "value": check_container.TRIAL_MOUNT})
-            changed = variables.changed_fields(container, options, rules, container["name"] in with_backup_hook)
+            changed = variables.changed_fields(container, options, rules)
             for key, value in changed.items():
                 if key == "volumeMounts":
                     operations += ({"op": "add", "path": f"{path}/{key}/-", "value": each} for each in value)

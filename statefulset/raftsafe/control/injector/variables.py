@@ -185,7 +185,7 @@ def launcher(container: Container, rules: ContainerRules, mark: str = "") -> lis
     return [f"{files_path}/{render_rules.ENV_PROGRAM}", f"{files_path}{mark}/{rule.path}"]
 
 
-def changed_fields(container: Container, options: Options, rules: ContainerRules, has_backup_hook: bool) -> Container:
+def changed_fields(container: Container, options: Options, rules: ContainerRules) -> Container:
     """Return the fields that a target needs for its variables, with their new values.
 
     Its `volumeMounts` are only those to add. Call `check` first. Raises PodDenied.
@@ -204,7 +204,7 @@ def changed_fields(container: Container, options: Options, rules: ContainerRules
         _list_own_variables(wanted, rules.named(container))
     changed = {key: value for key, value in wanted.items() if container.get(key) != value}
     has_copy = any(mount["mountPath"] == _COPY_DIRECTORY for mount in container.get("volumeMounts") or ())
-    if not has_copy and (has_backup_hook or pods.exec_actions(container)):
+    if not has_copy:  # even without a probe, because the pod's spec does not show the hooks of Velero's Schedules
         # The kubelet creates this directory, and every user can write to it.
         mount = {"name": pods.VOLUME, "mountPath": _COPY_DIRECTORY, "subPath": f"started/{container['name']}"}
         changed["volumeMounts"] = [mount]

@@ -62,8 +62,8 @@ def test_a_hook_in_a_container_without_variables_has_no_prefix(name):
     assert hook(key, {**others, key: json.dumps([*BY_HAND, "/dump"])})[0] == '["/dump"]'
 
 
-def test_a_container_with_only_a_backup_hook_saves_its_variables_for_it():
-    done = injected(pod({"raftsafe.io/env": "app:*", f"{VELERO[1]}command": "/dump"}, containers=[web(), web("other")]))
+def test_a_container_saves_its_variables_for_a_hook_that_its_pod_does_not_show():
+    done = injected(pod({"raftsafe.io/env": "web=app:*"}, containers=[web(), web("other")]))
     paths = ([each["mountPath"] for each in container(done, name)["volumeMounts"]] for name in ("web", "other"))
     assert ["/.raftsafe/env" in each for each in paths] == [True, False]
 
