@@ -76,6 +76,8 @@ class NextPods:
     """The secrets that their annotations name, or None if they get those of their namespace."""
     has_template_file: bool = False
     """Whether they have a template that only their sidecar can read."""
+    has_only_vault_files: bool = False
+    """Whether they lose raftsafe's own files, which an older release adds if `agent-inject` is not spelled "true"."""
     needs_jinja: bool = False
     """Whether nothing is known, because they have an inline template and Jinja2 is not installed."""
 

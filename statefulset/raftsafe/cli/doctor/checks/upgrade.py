@@ -28,10 +28,20 @@ def upgrade(facts: Facts, installed: Installed) -> Iterator[Finding]:
     if unchecked := [pods.title for pods in installed.next_pods if pods.needs_jinja]:
         what = f"the templates of {few(unchecked)} can be checked only with Jinja2"
         findings.append(Finding("upgrade", "warn", what, "run `pip install 'raftsafe[cli,template]'`"))
-    if admitted := [pods for pods in installed.next_pods if not (pods.denial or pods.needs_jinja)]:
+    findings += (_only_vault_files(pods) for pods in installed.next_pods if pods.has_only_vault_files)
+    admitted = [
+        pods for pods in installed.next_pods if not (pods.denial or pods.needs_jinja or pods.has_only_vault_files)
+    ]
+    if admitted:
         findings += _losses(facts, admitted)
     findings += _roles(installed)
     yield from findings or [Finding("upgrade", "ok", "no workload has to be changed for this version")]
+
+
+def _only_vault_files(pods: NextPods) -> Finding:
+    what = f"new pods of {pods.title} will get only the secrets that Vault's annotations name, in Vault's directory"
+    remedy = 'if that is enough, set vault.hashicorp.com/agent-inject to "true"; otherwise use raftsafe\'s annotations'
+    return Finding("upgrade", "warn", what, remedy)
 
 
 def _roles(installed: Installed) -> Iterator[Finding]:

@@ -98,7 +98,12 @@ def _predict(pods: NextPods, template: Document, vault_json: bool) -> NextPods |
     annotations = pod.metadata.annotations
     if denial := admission.denial(template, namespace, vault_json):
         return replace(pods, denial=denial)
-    if (pod.metadata.labels | annotations).get(INJECT) != "true" or annotations.get(f"{PREFIX}secrets", "").strip():
+    if (pod.metadata.labels | annotations).get(INJECT) != "true":
+        return None
+    vault_switch = annotations.get(f"{vault.VAULT}agent-inject", "")
+    if vault_switch != "true" and vault_switch.strip() in vault.TRUE:
+        return replace(pods, has_only_vault_files=True)
+    if annotations.get(f"{PREFIX}secrets", "").strip():
         return None
     try:
         translated = vault.translate(annotations, namespace, always_json=vault_json)

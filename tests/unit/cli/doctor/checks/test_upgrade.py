@@ -58,6 +58,16 @@ def test_workloads_without_pods_and_pods_without_a_workload_count_until_the_stor
     assert not warnings("cronjobs", cron_job, Level.PLANS)
 
 
+@pytest.mark.parametrize(("spelling", "is_named"), [("True", True), ("1", True), ("true", False)])
+def test_a_workload_that_loses_the_files_beside_those_of_vault_is_named(spelling, is_named):
+    pod = template({})
+    pod["metadata"]["annotations"] |= {
+        "vault.hashicorp.com/agent-inject": spelling,
+        "vault.hashicorp.com/agent-inject-secret-db": "secret/data/shop/db",
+    }
+    assert ("only the secrets that Vault's" in str(warnings("deployments", {"spec": {"template": pod}}))) is is_named
+
+
 def test_a_workload_whose_pods_would_be_denied_is_named():
     deployment = {"spec": {"template": template({"env": "other/gift:*"})}}
     assert warnings("deployments", deployment) == ["new pods of Deployment shop/web will be denied"]
