@@ -208,7 +208,7 @@ def test_a_rollback_to_before_the_second_move_is_denied_and_a_move_back_is_not(p
     assert f"`safe move {release.name} --back" in release.run("helm rollback web 2", 1)
     release.move("--back")
     release.deploy()
-    assert (release.password(), release.annotations()["raftsafe.io/replace-secrets"]) == (NEW_PASSWORD, "api, !db")
+    assert (release.password(), release.annotations()["raftsafe.io/replace-secrets"]) == (NEW_PASSWORD, "api, -db")
     release.move()
     release.deploy()
     assert release.annotations()["raftsafe.io/replace-secrets"] == "api, db"

@@ -20,8 +20,8 @@ from raftsafe.sidecar.wire import names
 _STORE: Final = re.compile(r"\bsafe-delivery\.([a-z0-9-]+)")
 _WORD: Final = re.compile(r"[a-z0-9./-]+")
 _REPLACE: Final = "raftsafe.io/replace-secrets"
-NOT_REPLACED: Final = "!"
-"""Precedes a Secret in `replace-secrets` that the pod reads from Kubernetes again."""
+NOT_REPLACED: Final = "-"
+"""Precedes a Secret in `replace-secrets` that the pod reads from Kubernetes again. YAML would take `!` for a tag."""
 _NAMING: Final = ("raftsafe.io/secrets", "raftsafe.io/env")
 _VAULT_FILE: Final = "vault.hashicorp.com/agent-inject-secret-"
 _LOOKUP: Final = re.compile(r"""\bsecret(?:\(|s\[|s\.get\()\s*["'][a-z0-9./-]+["']\s*[,)\]]|["']\s+in\s+secrets\b""")

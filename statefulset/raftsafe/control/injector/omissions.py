@@ -2,10 +2,10 @@
 
 A Helm upgrade without the values file of `safe move` omits a Secret from `replace-secrets`, and so does a rollback or a
 revert to before its move. safe-control may read no Secret, so it cannot tell whether somebody has updated it. An update
-that is meant to go back therefore says so: it sets `inject` to "false", or lists that Secret as `!NAME`.
+that is meant to go back therefore says so: it sets `inject` to "false", or lists that Secret as `-NAME`.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from raftsafe.control.injector.annotations import INJECT, PREFIX, REPLACE_SECRETS
@@ -14,6 +14,7 @@ from raftsafe.model.api.answers import History
 from raftsafe.model.kube.pods import NOT_REPLACED
 from raftsafe.model.kube.workload import template_of
 from raftsafe.sidecar.wire.names import is_secret
+from raftsafe.version import DOCS
 
 
 def dropped(kind: str, stored: Mapping[str, Any], workload: Mapping[str, Any], namespace: str) -> list[str]:
@@ -36,22 +37,25 @@ def has_changed(history: History) -> bool:
     return not any(each.imported or each.version == 1 for each in with_present_values)
 
 
-def denial_of_changed(name: str) -> str:
-    """Return the message for an update that drops a secret which has changed."""
-    return f"the pods would go back to the Kubernetes Secret {name}, but it has changed in the store; {_remedy(name)}"
+def denial_of_changed(names: Sequence[str]) -> str:
+    """Return the message for an update that drops secrets which have changed."""
+    listed = ", ".join(names)
+    return f"the pods would read {listed} from Kubernetes again, but the store has newer values; {_remedy(names)}"
 
 
-def denial_of_unknown(name: str) -> str:
-    """Return the message for an update that drops a secret while the store cannot be asked."""
+def denial_of_unknown(names: Sequence[str]) -> str:
+    """Return the message for an update that drops secrets while the store cannot be asked."""
     return (
-        f"the pods would go back to the Kubernetes Secret {name}, and the store does not answer whether it has "
-        f"changed; try again, or {_remedy(name)}"
+        f"the pods would read {', '.join(names)} from Kubernetes again, and the store does not answer whether it has "
+        f"newer values; try again, or {_remedy(names)}"
     )
 
 
-def _remedy(name: str) -> str:
+def _remedy(names: Sequence[str]) -> str:
+    exempted = ", ".join(NOT_REPLACED + name.partition("/")[2] for name in names)
     return (
-        f"keep it in {PREFIX}{REPLACE_SECRETS}, as Helm does with the raftsafe.yaml of `safe move`. To go back, run "
-        f"`safe move {name} --back -- helm upgrade ...`. Without Helm, copy its values to the Secret, and set "
-        f'`{INJECT}: "false"`, or list only this one as `{NOT_REPLACED}{name.partition("/")[2]}`'
+        f"keep {PREFIX}{REPLACE_SECRETS} as it is, with Helm by passing the raftsafe.yaml of `safe move`. To go back, "
+        f"run `safe move {' '.join(names)} --back -- helm upgrade ...`. Without Helm, first copy the values "
+        f"({DOCS}/operating.md#2-copy-the-secrets), and then write `{exempted}` in that list, or turn all of raftsafe "
+        f'off with `{INJECT}: "false"`'
     )

@@ -197,10 +197,10 @@ def test_a_second_plan_adds_nothing():
     [
         (MOVED, {"raftsafe.io/inject": "false"}),
         (MOVED | {"raftsafe.io/secrets": "(referenced)"}, {"raftsafe.io/inject": "false"}),
-        (MOVED | {REPLACE: "shop/db, tls"}, {REPLACE: "tls, !shop/db"}),
-        (MOVED | {REPLACE: "db, !tls"}, {"raftsafe.io/inject": "false"}),
-        (MOVED | {"raftsafe.io/secrets": "(referenced), api"}, {REPLACE: "!db"}),
-        (MOVED | {"raftsafe.io/env": "api:key as KEY"}, {REPLACE: "!db"}),
+        (MOVED | {REPLACE: "shop/db, tls"}, {REPLACE: "tls, -shop/db"}),
+        (MOVED | {REPLACE: "db, -tls"}, {"raftsafe.io/inject": "false"}),
+        (MOVED | {"raftsafe.io/secrets": "(referenced), api"}, {REPLACE: "-db"}),
+        (MOVED | {"raftsafe.io/env": "api:key as KEY"}, {REPLACE: "-db"}),
     ],
 )
 def test_moving_back_removes_the_sidecar_only_if_nothing_else_needs_it(annotations, block):

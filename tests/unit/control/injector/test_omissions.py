@@ -11,27 +11,28 @@ from raftsafe.control.injector.serving.server import application
 from raftsafe.model.api.answers import History, Version
 
 from ....e2e.charts.manifests import from_key
-from .webhook import INJECTOR, review_of
+from .webhook import INJECTOR, ask, review_of
 
 INJECT, REPLACE = "raftsafe.io/inject", "raftsafe.io/replace-secrets"
 
 
-def template(annotations=None, secret="db"):
-    container = {"name": "web", "image": "web:1", "command": ["/web"], "env": [from_key("A", secret, "a")]}
+def template(annotations=None, secrets=("db",)):
+    variables = [from_key(name.upper(), name, "a") for name in secrets]
+    container = {"name": "web", "image": "web:1", "command": ["/web"], "env": variables}
     return {"metadata": {"annotations": annotations}, "spec": {"containers": [container]}}
 
 
 def history(newest, repeated=(), imported=()):
-    versions = (
+    versions = tuple(
         Version(version=n, created_ms=0, fields=(), repeated=n in repeated, imported=n in imported)
         for n in range(newest, 0, -1)
     )
-    return lambda name: History(name=name, deleted=False, versions=tuple(versions))
+    return lambda name: History(name=name, deleted=False, versions=versions)
 
 
-async def refusal(new, read_history, kind="Deployment", in_cluster=lambda stored: stored):
+async def refusal(new, read_history, kind="Deployment", in_cluster=lambda stored: stored, secrets=("db",)):
     body = review_of(kind, new)
-    stored = review_of(kind, template({INJECT: "true", REPLACE: "db, unused"}))["request"]["object"]
+    stored = review_of(kind, template({INJECT: "true", REPLACE: "api, db, unused"}, secrets))["request"]["object"]
     stored = body["request"]["oldObject"] = stored | {"metadata": {"name": "web", "uid": "uid"}}
     path = f"/namespaces/shop/{kind.lower()}s/web"
     finder = changes.ChangeFinder(lambda asked: in_cluster(stored) if asked.endswith(path) else None, read_history)
@@ -48,7 +49,7 @@ async def refusal(new, read_history, kind="Deployment", in_cluster=lambda stored
         None,
         {INJECT: "true", "raftsafe.io/secrets": "token"},
         {INJECT: "true", REPLACE: "unused"},
-        {INJECT: "true", REPLACE: "unused, !other"},
+        {INJECT: "true", REPLACE: "unused, -other"},
         {INJECT: "true", REPLACE: "", "raftsafe.io/secrets": "token"},
         {REPLACE: "db"},
     ],
@@ -61,15 +62,24 @@ async def test_dropping_a_changed_secret_is_denied(kind, left):
     "new",
     [
         template({INJECT: "false"}),
-        template({INJECT: "true", REPLACE: "unused, !db"}),
-        template({INJECT: "true", REPLACE: "!shop/db", "raftsafe.io/secrets": "token"}),
+        template({INJECT: "true", REPLACE: "unused, -db"}),
+        template({INJECT: "true", REPLACE: "-shop/db", "raftsafe.io/secrets": "token"}),
         template({INJECT: "true", REPLACE: "db"}),
-        template(secret="other"),
+        template(secrets=["other"]),
     ],
 )
 async def test_an_update_that_omits_nothing_that_it_needs_does_not_ask_the_store(new):
     asked = []
     assert (await refusal(new, asked.append), asked) == ("", [])
+
+
+async def test_the_denial_names_every_secret_that_has_changed():
+    said = await refusal(template(secrets=("api", "db")), history(2), secrets=("api", "db"))
+    assert "`safe move shop/api shop/db --back" in said and "write `-api, -db` in that list" in said
+
+
+def test_a_name_cannot_be_both_replaced_and_exempted():
+    assert "either with or without" in ask(template({INJECT: "true", REPLACE: "db, -db"}))["status"]["message"]
 
 
 async def test_a_secret_with_its_imported_values_can_be_dropped():

@@ -39,25 +39,26 @@ class ChangeFinder:
         dropped = dropped_secrets(review)
         if not dropped:
             return ""
-        reading = self._threads.submit(self._first_changed, review["request"], time.monotonic() + TIMEOUT_SECONDS)
+        reading = self._threads.submit(self._changed, review["request"], time.monotonic() + TIMEOUT_SECONDS)
         try:
             changed = await asyncio.wait_for(asyncio.wrap_future(reading), TIMEOUT_SECONDS)
         except (TimeoutError, ClientError, UnavailableError, ForbiddenError) as error:
             cause = error.code if isinstance(error, ClientError) else type(error).__name__
             log.warning("cannot tell whether a workload goes back to an outdated Secret: %s", cause)
-            return omissions.denial_of_unknown(dropped[0])
+            return omissions.denial_of_unknown(dropped)
         return omissions.denial_of_changed(changed) if changed else ""
 
-    def _first_changed(self, request: Mapping[str, Any], deadline: float) -> str:
+    def _changed(self, request: Mapping[str, Any], deadline: float) -> list[str]:
         claimed = request["oldObject"]["metadata"]
         path = kube_paths.workloads(request["kind"]["kind"]).one(request["namespace"], str(claimed.get("name")))
         stored = self._read_object(path)
         if stored is None or stored["metadata"]["uid"] != claimed.get("uid"):
-            return ""
+            return []
+        changed = []
         for name in dropped_secrets({"request": {**request, "oldObject": stored}}):
             if time.monotonic() > deadline:
                 raise TimeoutError
             with Tolerating("not_found"):
                 if omissions.has_changed(self._read_history(name)):
-                    return name
-        return ""
+                    changed.append(name)
+        return changed
