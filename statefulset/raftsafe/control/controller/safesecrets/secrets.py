@@ -151,6 +151,13 @@ class SecretReconciler:
             self._store.predict(body)
         return self._write_status(resource, status)
 
+    def _is_still_wanted(self, resource: MutableDocument) -> bool:
+        """Read the resource again, after the store. A script may have deleted it, and then its secret, in between."""
+        current = self._api.get(path_of(reconcile.name_of(resource)))
+        if current is None or reconcile.is_being_deleted(current):
+            return False
+        return bool(current["metadata"]["uid"] == resource["metadata"]["uid"])
+
     def _carry_out(self, resource: MutableDocument, action: Action, stored: Secret | None) -> bool:
         """Carry out one action. Return False if it has to wait."""
         match action:
@@ -166,7 +173,7 @@ class SecretReconciler:
             case Apply(body):
                 if trial.still_waits(resource, stored):
                     return False
-                if self._announce(resource, body, stored):
+                if self._announce(resource, body, stored) and self._is_still_wanted(resource):
                     self._apply(resource, body, stored)
         return True
 

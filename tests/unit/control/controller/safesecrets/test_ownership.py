@@ -11,6 +11,7 @@ from raftsafe.control.controller.safesecrets.reconcile import FINALIZER, ready_c
 from raftsafe.control.controller.safesecrets.secrets import SecretReconciler
 from raftsafe.kube.api import Api, utc_now
 from raftsafe.kube.endpoint import in_cluster
+from raftsafe.model.api import routes
 from raftsafe.model.api.answers_consumers import Consumer, Consumers
 from raftsafe.model.attributes import KEPT
 
@@ -86,6 +87,23 @@ def test_only_delete_removes_a_secret_and_only_one_that_it_has_created(git, exis
     git.apply(b"one", policy)
     git.apply(b"two", policy)
     assert git.remove() == is_deleted
+
+
+@pytest.mark.parametrize("removal", [routes.DELETE_SECRET, routes.PURGE])
+def test_secret_that_a_script_removes_after_its_safesecret_does_not_come_back(git, removal):
+    git.apply(policy="")
+    read = git.store.get
+
+    def read_after_the_cleanup(*request, **more):
+        if git.cluster.read(*KEY):
+            git.cluster.delete(KEY)
+            git.store.send(removal, "shop/db")
+        return read(*request, **more)
+
+    git.monkeypatch.setattr(git.store, "get", read_after_the_cleanup)
+    git.reconciler.reconcile("shop/db")
+    record = git.node.store.get("shop/db")
+    assert record is None or record.deleted
 
 
 @pytest.mark.slow
