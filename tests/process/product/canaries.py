@@ -32,7 +32,7 @@ class Canaries(Commands):
         elif trial.wave == 1 and granted - trial.pods:
             self._release(name)
         else:
-            self._end(name, "resumed" if granted else "no_reader")
+            self._end(name, "resumed" if granted and model.is_read(secret) else "no_reader")
 
     def _granted(self, name):
         return {pod for pod in self.files if model.is_wanted(name, pod) and model.reaches(self.state[name].grants, pod)}

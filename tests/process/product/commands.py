@@ -116,7 +116,9 @@ class Commands:
     def _also(self, name, code, command):
         """Of two reasons to refuse, the manual does not say which is given."""
         if command == "put" or (command == "patch" and code == "invalid"):
-            return {"usage", "invalid", "too_large"} if code == "invalid" else {"invalid"}
+            return {"invalid": {"usage", "invalid", "too_large"}, "deleted": {"invalid", "too_large"}}.get(
+                code, {"invalid"}
+            )
         return {"usage"} if command == "patch" else set()
 
     @staticmethod

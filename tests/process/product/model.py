@@ -347,13 +347,20 @@ def promote(secret, now):
 
 def ended(secret, waiver):
     """Return the secret once all pods keep its version on trial. Only one that was released with a proof has passed."""
-    has_passed = secret.trial.wave == 2 and can_prove(secret.trial.pods)
+    has_passed = secret.trial.wave == 2 and can_prove(secret.trial.pods) and is_read(secret)
     return replace(with_verdict(secret, "passed" if has_passed else f"untried {waiver}"), canary=None)
+
+
+def is_read(secret):
+    """Whether pods that get all fields read what the version on trial writes. They are not known to read a new field."""
+    before = dict(secret.find(secret.trial.before).fields)
+    written = {name for name, value in secret.current.fields if before.get(name) != value}
+    return not written or not written.isdisjoint(before)
 
 
 def is_blocked(secret, granted):
     """Whether a canary waits for a user, because the `granted` pods only get the file."""
-    return bool(granted) and not can_prove(granted) and not secret.trial.pause
+    return bool(granted) and is_read(secret) and not can_prove(granted) and not secret.trial.pause
 
 
 def previous(secret, with_grants=False):
