@@ -347,6 +347,7 @@ async def test_expired_right_is_reviewed_behind_open_reviews(authorizer, api, cl
 
 @pytest.mark.parametrize("users", [teammates(64), [User(f"user{i}") for i in range(64)]], ids=["namespace", "node"])
 async def test_full_queue_extends_a_right_only_if_the_api_server_hangs(authorizer, api, clock, users):
+    use_virtual_time()
     api.rights.add((SA.name, access()))
     assert await authorizer.may(SA, access())
     clock.seconds += 11
@@ -360,6 +361,7 @@ async def test_full_queue_extends_a_right_only_if_the_api_server_hangs(authorize
 
 
 async def test_cached_right_is_used_while_open_reviews_hang(authorizer, api, clock, monkeypatch):
+    use_virtual_time()
     monkeypatch.setattr("raftsafe.node.tokens.answer_cache.REFRESH_WAIT_SECONDS", 0.001)
     api.rights.add((SA.name, access()))
     assert await authorizer.may(SA, access())
