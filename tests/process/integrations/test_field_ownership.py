@@ -63,7 +63,7 @@ def test_helm_upgrades_from_the_last_release_and_rolls_back(cluster, charts, old
     # Helm does not remember the backups, which are an option of the old chart. It does remember their flag.
     for chart, seconds, *flags in (("new", TIMEOUT, "--set=backup.schedule=@daily"), ("later", LATER_TIMEOUT)):
         assert "5 nodes" in cluster.helm(major, "upgrade", "safe", charts / chart, "--reset-then-reuse-values", *flags)
-        assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({VERSION}, seconds, 4)
+        assert (cluster.images(), cluster.timeout(), len(cluster.keep()["webhooks"])) == ({VERSION}, seconds, 5)
         assert cluster.api.get(VALIDATING_HOOKS)["webhooks"][0]["clientConfig"]["caBundle"]
     pinned = ("--reset-then-reuse-values", "--set", "images.node=r.example/node:fix", "--dry-run=server")
     assert "WARNING: images.node pins" in cluster.helm(major, "upgrade", "safe", charts / "new", *pinned)
