@@ -51,7 +51,8 @@ class Django(GeneratedExample):
 
     def put_canary(self, field: str, value: bytes) -> None:
         fields = {field + suffix: value.decode() for suffix in ("", ".previous", ".next")}
-        self.safe("put", self.secret, "--from-json", "-", "--allow-empty", "--canary", stdin=json.dumps(fields))
+        waivers = "--allow-empty", "--allow-suspicious"
+        self.safe("put", self.secret, "--from-json", "-", *waivers, "--canary", stdin=json.dumps(fields))
 
     def rotate(self) -> None:
         old, checks = self.pods.common(self.field), self._checks_across_pods

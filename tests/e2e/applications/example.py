@@ -28,7 +28,6 @@ class Example(abc.ABC):
     secret_name: ClassVar[str]
     field: ClassVar[str]
     """A field that every rotation changes."""
-    max_wrong_pods: ClassVar[int] = 1
     max_restarts_per_rotation: ClassVar[int] = 0
 
     def __init__(self, store: Store, patience_seconds: float) -> None:
@@ -37,7 +36,7 @@ class Example(abc.ABC):
         self.namespace = f"example-{self.name}"
         self.secret = f"{self.namespace}/{self.secret_name}"
         self.pods = Pods(store.lab, self.namespace, self.secret_name)
-        self.row = Row(self.name, self.max_wrong_pods, self.max_restarts_per_rotation)
+        self.row = Row(self.name, self.max_restarts_per_rotation)
         self.address = ""
         """The cluster IP of the application's Service."""
         self.replicas = 0

@@ -18,7 +18,6 @@ class Nginx(Example):
     name = "nginx"
     secret_name = "tls"
     field = "tls.crt"
-    max_wrong_pods = 0
 
     def __init__(self, store: Store, patience_seconds: float) -> None:
         super().__init__(store, patience_seconds)

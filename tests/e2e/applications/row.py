@@ -8,7 +8,6 @@ from collections.abc import Iterable, Sequence
 @dataclasses.dataclass
 class Row:
     example: str
-    max_wrong_pods: int
     """How many of the application's pods may get the wrong value."""
     max_restarts_per_rotation: int
     """How often a rotation may restart each pod."""
@@ -37,8 +36,8 @@ class Row:
             lines.append("no rotation finished while store pods were deleted")
         if self.undo_seconds is None:
             lines.append("the wrong value was not undone")
-        if (self.wrong_pods or 0) > self.max_wrong_pods:
-            lines.append(f"{self.wrong_pods} pods got the wrong value; the limit is {self.max_wrong_pods}")
+        if (self.wrong_pods or 0) > 1:
+            lines.append(f"{self.wrong_pods} pods got the wrong value; the limit is 1")
         if self.restarts_per_pod > (limit := self.max_restarts_per_rotation * self.rotations):
             lines.append(f"{self.restarts_per_pod:g} restarts per pod; the limit is {limit}")
         if self.manual_steps:

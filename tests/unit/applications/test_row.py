@@ -9,7 +9,7 @@ import pytest
 from ...e2e.applications.row import Row, table
 
 GOOD = Row(
-    "django", max_wrong_pods=1, max_restarts_per_rotation=3, rotations=2, store_pods_deleted=1, requests=90,
+    "django", max_restarts_per_rotation=3, rotations=2, store_pods_deleted=1, requests=90,
     database_stopped=7, wrong_pods=1, undo_seconds=12.34, restarts_per_pod=6,
 )  # fmt: skip
 
