@@ -50,7 +50,7 @@ class Django(GeneratedExample):
         return "key", b""
 
     def put_canary(self, field: str, value: bytes) -> None:
-        fields = {field + suffix: value.decode() for suffix in ("", ".previous", ".next")}
+        fields = {field: value.decode()}
         waivers = "--allow-empty", "--allow-suspicious"
         self.safe("put", self.secret, "--from-json", "-", *waivers, "--canary", stdin=json.dumps(fields))
 
