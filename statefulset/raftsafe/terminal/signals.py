@@ -38,6 +38,8 @@ class _State:
     """leave() has been called."""
     interrupted_by = 0
     """The signal that as_interrupt() caught, or 0."""
+    is_interrupt_due = False
+    """That signal waits for the end of a shield() block."""
     discarded = 0
     """The signal whose exception Python has discarded, until it is sent again; otherwise 0."""
 
@@ -74,7 +76,10 @@ def _resend() -> None:
 
 
 def _deliver() -> None:
-    """Raise Stopped for a pending signal, unless a shield is open or it was raised before."""
+    """Raise the exception for a pending signal, unless a shield is open or it was raised before."""
+    if _State.is_interrupt_due and not _State.depth:
+        _State.is_interrupt_due = False
+        raise KeyboardInterrupt
     if _State.pending and not _State.depth and not _State.raised:
         _State.raised = True
         raise Stopped(_State.pending)
@@ -109,7 +114,8 @@ def _interrupt(number: int, _: FrameType | None) -> None:
     """Raise KeyboardInterrupt for the first signal only, so that a second one cannot interrupt the cleanup."""
     if not _State.interrupted_by:
         _State.interrupted_by = number
-        raise KeyboardInterrupt
+        _State.is_interrupt_due = True
+        _deliver()
 
 
 @contextlib.contextmanager
@@ -125,6 +131,7 @@ def as_interrupt() -> Iterator[None]:
     }
     if replaced_handlers:
         _State.interrupted_by = 0
+        _State.is_interrupt_due = False
     try:
         for number in replaced_handlers:
             signal.signal(number, _interrupt)
@@ -155,7 +162,7 @@ def leave() -> None:
 
 @contextlib.contextmanager
 def shield() -> Iterator[None]:
-    """Defer Stopped until the block has finished. It has no effect in other threads, which signals do not interrupt."""
+    """Defer a signal's exception until the block has finished. It has no effect outside the main thread."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return

@@ -17,6 +17,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from raftsafe.terminal import signals
+
 _STANDARD_ERROR: Final = 2
 """The command prints there, because standard output is kept for the result, which may be JSON."""
 _CLEANUP_SECONDS: Final = 5.0
@@ -27,25 +29,27 @@ def call(arguments: Sequence[str], environment: Mapping[str, str], seconds: floa
     """Return the program's exit code, or raise TimeoutExpired."""
     shares_group = _has_terminal()
     run_id = uuid.uuid4().hex
-    with subprocess.Popen(
-        arguments,
-        env={**environment, _MARKER: run_id},
-        stdin=subprocess.DEVNULL,
-        stdout=_STANDARD_ERROR,
-        process_group=None if shares_group else 0,
-    ) as shell:
 
-        def remaining() -> set[int]:
-            is_running = shell.poll() is None  # this also collects its exit code, which takes it out of its group
-            if not shares_group:
-                return {-shell.pid}  # for kill(2), that is the whole group
-            marked = _marked(run_id)
-            return marked | {shell.pid} if is_running else marked
+    def remaining() -> set[int]:
+        is_running = shell.poll() is None  # this also collects its exit code, which takes it out of its group
+        if not shares_group:
+            return {-shell.pid}  # for kill(2), that is the whole group
+        marked = _marked(run_id)
+        return marked | {shell.pid} if is_running else marked
 
-        try:
-            return shell.wait(seconds)
-        finally:
-            _end(remaining)
+    with contextlib.ExitStack() as cleanup:
+        # A signal between the start and the callback would leave the check running.
+        with signals.shield():
+            shell = subprocess.Popen(
+                arguments,
+                env={**environment, _MARKER: run_id},
+                stdin=subprocess.DEVNULL,
+                stdout=_STANDARD_ERROR,
+                process_group=None if shares_group else 0,
+            )
+            cleanup.enter_context(shell)
+            cleanup.callback(_end, remaining)
+        return shell.wait(seconds)
 
 
 def _has_terminal() -> bool:
