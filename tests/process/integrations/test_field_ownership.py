@@ -100,7 +100,7 @@ def test_a_store_in_another_namespace_upgrades_the_default_that_0_2_0_created(cl
     cluster.api.patch(HOOKS, old, "apply", fieldManager="safe-control")
     cluster.webhooks = Webhooks(cluster.api, "other")
     upgraded = cluster.keep()
-    assert [each["clientConfig"]["service"]["namespace"] for each in upgraded["webhooks"]] == ["other"] * 4
+    assert [each["clientConfig"]["service"]["namespace"] for each in upgraded["webhooks"]] == ["other"] * 5
     cluster.webhooks = Webhooks(cluster.api, "other")
     assert cluster.keep() == upgraded, "a restart changes nothing"
     cluster.edit("kubectl-edit", EDITED_TIMEOUT)

@@ -57,7 +57,7 @@ async def test_an_image_with_one_program_gets_its_variables(rig, wait_until, tmp
     await wait_until((rig.mount / "..data" / "..complete").exists)
 
     def shown(container):
-        (place,) = (each["mountPath"] for each in container["volumeMounts"])
+        (place,) = (each["mountPath"] for each in container["volumeMounts"] if each["subPath"] == "files")
         (image / place[1:]).mkdir(parents=True, exist_ok=True)
         command = [*container["command"], *container.get("args", ())]
         inside = [*unshare("--mount"), "sh", "-euc", CONTAINER, "sh", str(image), str(rig.mount), place, *command]
