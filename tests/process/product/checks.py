@@ -187,6 +187,7 @@ def _unexplained(lines, old, new):
             return "which version came back"
     if (
         new.always_canary
+        and not new.deleted  # a restore describes only the settings of a version that pods get
         and not (old and old.always_canary)
         and "rollback" not in events
         and not said.get("always_canary")
