@@ -130,7 +130,7 @@ async def check_write(
 
 
 def _replaced_fields(request: Put | Patch, fields: Fields, stored: refusals.Stored) -> set[str]:
-    """Return the fields that get a value which pods do not have. Only a put generates an existing field anew."""
+    """Return the fields that get a value which pods do not have. Only a put regenerates an existing field."""
     replaced = {field for field in request.fields if not stored.has_already(fields, [field])}
     if isinstance(request, Put):
         replaced |= request.patterns.keys() - request.fields.keys()

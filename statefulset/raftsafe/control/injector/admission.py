@@ -126,24 +126,28 @@ def review(
             response |= _injection_response(request["object"], namespace, injector, policies, request["uid"])
     except PodDenied as denied:
         return deny(body, str(denied))
+    return _answer(response)
+
+
+def _answer(response: dict[str, Any]) -> dict[str, Any]:
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
 
 
 def allow(body: Mapping[str, Any]) -> dict[str, Any]:
     response = {"uid": _any_request(body)["uid"], "allowed": True}
-    return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+    return _answer(response)
 
 
 def deny(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
     status = {"code": 400, "reason": "BadRequest", "message": DENIAL + cause}
     response = {"uid": _any_request(body)["uid"], "allowed": False, "status": status}
-    return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+    return _answer(response)
 
 
 def warn_of_denial(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
     """Return the response that allows the workload of a review, although its pods would be denied."""
     response = {"uid": _any_request(body)["uid"], "allowed": True, "warnings": [_denial_warning(cause)]}
-    return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+    return _answer(response)
 
 
 def dropped_secrets(body: Mapping[str, Any]) -> list[str]:
@@ -167,7 +171,7 @@ def review_workload(
     response: dict[str, Any] = {"uid": request["uid"], "allowed": True}
     namespace = request.get("namespace") or "default"
     if namespace in SYSTEM_NAMESPACES | {own_namespace}:
-        return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+        return _answer(response)
 
     kind = request["kind"]["kind"]
     workload = request["object"]
@@ -183,7 +187,7 @@ def review_workload(
             return deny(body, added[0])
     if new.warnings:
         response["warnings"] = new.warnings
-    return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+    return _answer(response)
 
 
 class _Forecast(NamedTuple):
@@ -242,7 +246,7 @@ def review_disruption(body: Mapping[str, Any], obstacles: Collection[str]) -> di
     if obstacles:
         message = f"waiting to protect the quorum: {', '.join(obstacles)}; see `safe doctor`"
         response["status"] = {"code": 429, "reason": "TooManyRequests", "message": message}
-    return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
+    return _answer(response)
 
 
 def exec_request(body: Mapping[str, Any]) -> dict[str, Any]:
