@@ -101,9 +101,13 @@ class Pod:
             yield {"destination": place, "type": kind, "source": kind, "options": options}
         for mount in container.get("volumeMounts", ()):
             source = self._folder / mount["name"]
-            if "subPath" in mount and not (source / mount["subPath"]).exists():
-                (source / mount["subPath"]).mkdir()
-                (source / mount["subPath"]).chmod(stat.S_IMODE(source.stat().st_mode))
+            # The kubelet creates each missing directory of a subPath, with the mode of the volume.
+            directory = source
+            for part in Path(mount.get("subPath", "")).parts:
+                directory = directory / part
+                if not directory.exists():
+                    directory.mkdir()
+                    directory.chmod(stat.S_IMODE(source.stat().st_mode))
             options = ["rbind", "rprivate", "ro" if mount.get("readOnly") else "rw"]
             source = source / mount.get("subPath", "")
             yield {"destination": mount["mountPath"], "type": "bind", "source": str(source), "options": options}
