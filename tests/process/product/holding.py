@@ -14,6 +14,7 @@ POD = "held"
 class Holding(Generating):
     def hold(self, name):
         """It begins with any secret, and purges it at the end, so that no other step meets these pods."""
+        name = name if model.is_wanted(name, f"demo/{POD}") else "demo/a"  # no pod would try another namespace's canary
         self.quota(name, default=False, secrets="unlimited", size="unlimited")
         self.purge(name)
         self.put(name, grants=("demo/*",), tag=f"settled.{self.index}", size=8, fields="x")
