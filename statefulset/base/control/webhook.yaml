@@ -245,7 +245,8 @@ webhooks:
           has(part.metadata.annotations) && part.metadata.annotations.exists(key, key.startsWith('raftsafe.io/'))
           || has(part.metadata.labels) && 'raftsafe.io/inject' in part.metadata.labels)))
   # Denies the update that would send pods back to an outdated Secret unasked, as a rollback or a revert can. It is not
-  # skipped if it fails, because the running pods have the right values. `inject: "false"` needs no safe-control.
+  # skipped if it fails, because the running pods have the right values. An update that sets `inject: "false"` and keeps
+  # the list is the way out of an outage, so only the webhook above reviews it.
   - name: omissions.raftsafe.io
     admissionReviewVersions: [v1]
     clientConfig:
@@ -291,4 +292,5 @@ webhooks:
           .map(workload, has(workload.spec.jobTemplate) ? workload.spec.jobTemplate.spec.template : workload.spec.template)
           .map(template, has(template.metadata) && has(template.metadata.annotations) ? template.metadata.annotations : {})
           .map(annotations, ['raftsafe.io/inject', 'raftsafe.io/replace-secrets'].map(key, key in annotations ? annotations[key] : ''))]
-          .exists(pair, pair[0][1] != '' && pair[0] != pair[1] && pair[0][0] != 'false' && pair[1][0] != 'false')
+          .exists(pair, pair[0][1] != '' && pair[0] != pair[1] && pair[0][0] != 'false'
+          && (pair[1][0] != 'false' || pair[1][1] != pair[0][1]))

@@ -208,10 +208,38 @@ def test_a_rollback_to_before_the_second_move_is_denied_and_a_move_back_is_not(p
     assert f"`safe move {release.name} --back" in release.run("helm rollback web 2", 1)
     release.move("--back")
     release.deploy()
-    assert (release.password(), release.annotations()["raftsafe.io/replace-secrets"]) == (NEW_PASSWORD, "api, -db")
+    assert release.password() == NEW_PASSWORD
+    assert release.annotations()["raftsafe.io/replace-secrets"].startswith("api, -db@")
     release.move()
     release.deploy()
     assert release.annotations()["raftsafe.io/replace-secrets"] == "api, db"
+    release.run(f"printf third-password | safe patch {release.name} --field password")
+    assert f"`safe move {release.name} --back" in release.run("helm rollback web 5", 1)
+
+
+def test_a_rollback_to_a_move_back_is_denied_once_the_secret_has_changed_again(plane, tmp_path):
+    release = Release(plane, tmp_path).moved()
+    release.move("--back")
+    release.deploy()
+    release.move()
+    release.deploy()
+    release.run("helm rollback web 3")
+    release.deploy()
+    release.run(f"printf third-password | safe patch {release.name} --field password")
+    assert f"`safe move {release.name} --back" in release.run("helm rollback web 3", 1)
+    assert release.annotations()["raftsafe.io/inject"] == "true"
+
+
+def test_turning_injection_off_is_denied_until_it_names_the_copied_values(plane, tmp_path):
+    release = Release(plane, tmp_path).moved()
+
+    def patch(code, **annotations):
+        template = {"metadata": {"annotations": {f"raftsafe.io/{key}": text for key, text in annotations.items()}}}
+        return release.run(f"kubectl patch deployment web -p '{json.dumps({'spec': {'template': template}})}'", code)
+
+    (entry,) = re.findall(r"write `(.*?)`", patch(1, inject="false"))
+    patch(0, **{"inject": "false", "replace-secrets": entry})
+    assert release.annotations()["raftsafe.io/inject"] == "false"
 
 
 @pytest.mark.parametrize(("helm", "option"), [(3, "--atomic"), (4, "--rollback-on-failure")])
@@ -228,9 +256,11 @@ def test_a_failed_first_move_is_rolled_back_even_after_an_undone_canary(plane, t
 def test_a_stale_value_is_never_imported(plane, tmp_path):
     release = Release(plane, tmp_path).moved()
     release.changes_nothing()
-    release.run(f"{UPGRADE} --set-string 'podAnnotations.raftsafe\\.io/inject=false'")
-    assert "not known to be the same" in release.changes_nothing(code=1)
+    release.move("--back")
     release.deploy()
+    release.run(f"printf third-password | safe patch {release.name} --field password")
+    assert "not known to be the same" in release.changes_nothing(code=1)
+    release.run("helm rollback web 2")
     release.run(f"safe purge {release.name} --yes")
     assert "has moved, but the store lacks it" in release.changes_nothing(code=1)
 

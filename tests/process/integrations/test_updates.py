@@ -87,7 +87,8 @@ def test_without_safe_control_only_an_update_that_says_so_goes_back_to_a_secret(
         plane.create(path, **workload(name, annotations))
     until(lambda: not is_admitted("moved", None))
     assert not is_admitted("moved", MOVED | {REPLACE: "db"}) and not is_admitted("moved", {REPLACE: MOVED[REPLACE]})
-    assert is_admitted("moved", MOVED) and is_admitted("moved", {INJECT: "false"})
+    assert not is_admitted("moved", {INJECT: "false", REPLACE: "-db@1, -api@1"})  # as in a rollback to a move back
+    assert is_admitted("moved", MOVED) and is_admitted("moved", MOVED | {INJECT: "false"})
     assert is_admitted("plain", None) and is_admitted("plain", MOVED) and is_admitted("back", None)
 
 

@@ -22,6 +22,8 @@ _WORD: Final = re.compile(r"[a-z0-9./-]+")
 _REPLACE: Final = "raftsafe.io/replace-secrets"
 NOT_REPLACED: Final = "-"
 """Precedes a Secret in `replace-secrets` that the pod reads from Kubernetes again. YAML would take `!` for a tag."""
+_STAMP: Final = "@"
+"""Follows such a Secret's name, and precedes the stamp of the values that it has been given."""
 _NAMING: Final = ("raftsafe.io/secrets", "raftsafe.io/env")
 _VAULT_FILE: Final = "vault.hashicorp.com/agent-inject-secret-"
 _LOOKUP: Final = re.compile(r"""\bsecret(?:\(|s\[|s\.get\()\s*["'][a-z0-9./-]+["']\s*[,)\]]|["']\s+in\s+secrets\b""")
@@ -210,6 +212,17 @@ def template_requests(template: Mapping[str, Any], namespace: str, store: str, s
 def listed_for_replacement(text: str) -> list[str]:
     """Return the Secrets that this text of `replace-secrets` asks to replace, as they are written there."""
     return [item for item in text.replace(",", " ").split() if not item.startswith(NOT_REPLACED)]
+
+
+def as_not_replaced(name: str, stamp: str) -> str:
+    """Return the item of `replace-secrets` for a Secret that has been given the store's values with this stamp."""
+    return f"{NOT_REPLACED}{name}{_STAMP}{stamp}"
+
+
+def name_and_stamp(item: str) -> tuple[str, str]:
+    """Return the Secret of any item of `replace-secrets`, as it is written there, and its stamp or ""."""
+    name, _, stamp = item.removeprefix(NOT_REPLACED).partition(_STAMP)
+    return name, stamp
 
 
 def names_any(annotations: Mapping[str, str]) -> bool:

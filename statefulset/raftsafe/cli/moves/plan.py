@@ -16,7 +16,7 @@ from raftsafe.cli.moves.settings import Reach, Setting
 from raftsafe.cli.moves.values_file import nested
 from raftsafe.control.injector import restarters
 from raftsafe.control.injector.annotations import INJECT, PREFIX, REFERENCED, list_items, qualified_name
-from raftsafe.model.kube.pods import NOT_REPLACED, listed_for_replacement, names_any
+from raftsafe.model.kube.pods import as_not_replaced, listed_for_replacement, name_and_stamp, names_any
 
 _SECRETS: Final = PREFIX + "secrets"
 _NOTIFY: Final = PREFIX + "notify"
@@ -168,18 +168,23 @@ def _list_with(text: str, names: set[str]) -> str:
     missing = names - {without_namespace(item) for item in listed_for_replacement(text)}
     if not missing:
         return text  # even a change of spacing in a pod template starts a rollout
-    others = [item for item in listed if without_namespace(item.removeprefix(NOT_REPLACED)) not in missing]
+    others = [item for item in listed if without_namespace(name_and_stamp(item)[0]) not in missing]
     return ", ".join([*others, *sorted(missing)])
 
 
-def back(release: Release, render: Render, names: Collection[str]) -> Plan:
-    """Plan the move back to the Kubernetes Secrets of these full names."""
+def back(release: Release, render: Render, stamps: Mapping[str, str]) -> Plan:
+    """Plan the move back to Kubernetes Secrets. `stamps` has the stamp of each one's values, by its full name."""
     blocks = {}
     for setting in chart_settings.candidates(release):
         current = chart_settings.annotations_in(release, setting)
         listed = list_items(str(current.get(REPLACE) or ""))
-        if leaving := [item for item in listed if qualified_name(item, release.namespace) in names]:
-            blocks[setting] = _back_block(current, listed, leaving)
+        leaving = {}
+        for item in listed:
+            name, _ = name_and_stamp(item)  # an earlier run may have written an older stamp
+            if stamp := stamps.get(qualified_name(name, release.namespace)):
+                leaving[item] = as_not_replaced(name, stamp)
+        if leaving:
+            blocks[setting] = _back_block(current, [leaving.get(item, item) for item in listed])
 
     result = _render_with(blocks, release, render)
     if result is None:
@@ -187,23 +192,22 @@ def back(release: Release, render: Render, names: Collection[str]) -> Plan:
 
     problems = side_effects.describe(release, result, render)
     for workload in result.workloads:
-        if workload.replaced.intersection(names):
+        if workload.replaced.intersection(stamps):
             problems.append(f"the annotations of {workload.source.title} do not come from a values file")
     return Plan(result, blocks, problems)
 
 
-def _back_block(current: Mapping[str, Any], listed: Sequence[str], leaving: Sequence[str]) -> Block:
-    """Return the block for pods that stop replacing some of the listed Secrets. The webhook denies a mere omission.
+def _back_block(current: Mapping[str, Any], items: Sequence[str]) -> Block:
+    """Return the block with these items in `replace-secrets`. The webhook requires a stamp for each that goes back.
 
     It overrides annotations, and removes none: with --reuse-values, Helm keeps a value that the file omits, and a null
     can end up in the rendered manifest.
     """
     may_use_other_secrets = (current.get(_SECRETS) or REFERENCED) != REFERENCED or _ENV in current or _RENDER in current
-    others = [item for item in listed if item not in leaving]
-    text = ", ".join([*others, *(NOT_REPLACED + item for item in leaving)])
+    text = ", ".join(items)
     if listed_for_replacement(text) or may_use_other_secrets:
         return {REPLACE: text}
-    return {INJECT: "false"}
+    return {INJECT: "false", REPLACE: text}
 
 
 def _render_with(blocks: Mapping[Setting, Block], release: Release, render: Render) -> Release | None:

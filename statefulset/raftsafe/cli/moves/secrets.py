@@ -17,6 +17,7 @@ from raftsafe.client import allowing
 from raftsafe.client.errors import Tolerating, conflict
 from raftsafe.client.http import Client
 from raftsafe.client.tunnel import as_client_errors
+from raftsafe.control.injector import omissions
 from raftsafe.install.installation import APPLIED
 from raftsafe.kube import ownership
 from raftsafe.kube.errors import ForbiddenError
@@ -205,6 +206,10 @@ class Copies:
     def _stale_keys(self, values: Mapping[str, bytes]) -> list[str]:
         live_values = self._live_values()
         return sorted(key for key, value in values.items() if live_values.get(key) != value)
+
+    def stamp(self) -> str:
+        """Return what tells the webhook that the Secret has the store's newest values."""
+        return omissions.newest_stamp(self._client.get(routes.HISTORY, self.name).data)
 
     def settled_values(self) -> Mapping[str, bytes]:
         """Return the store's values, unless they may change by themselves, or not all pods get them."""

@@ -81,8 +81,10 @@ class Move:
         for name in self.names:
             if not self._release_has_moved(name, release):
                 raise conflict(f"the release does not get {name} from the store", "there is nothing to move back")
+        # The stamps are read first, so that a write in between gets the upgrade denied.
+        stamps = {secret.name: secret.stamp() for secret in self.secrets}
         stored_values = {secret.name: secret.settled_values() for secret in self.secrets}
-        plan = move_plan.back(release, self.helm.render, self.names)
+        plan = move_plan.back(release, self.helm.render, stamps)
         self._require_no_problems(plan)
         for secret in self.secrets:
             secret.check_other_writer(stored_values[secret.name], plan.result)

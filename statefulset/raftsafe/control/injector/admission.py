@@ -150,13 +150,13 @@ def warn_of_denial(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
     return _answer(response)
 
 
-def dropped_secrets(body: Mapping[str, Any]) -> list[str]:
-    """Return the secrets that a workload's update may drop only if they are unchanged. An invalid `body` has none."""
+def dropped_secrets(body: Mapping[str, Any]) -> dict[str, str]:
+    """Return the secrets that a workload's update drops, with their stamps. An invalid `body` has none."""
     try:
         request = body["request"]
         return omissions.dropped(request["kind"]["kind"], request["oldObject"], request["object"], request["namespace"])
     except KeyError, TypeError, AttributeError:
-        return []
+        return {}
 
 
 def review_workload(

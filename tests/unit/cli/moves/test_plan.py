@@ -46,7 +46,7 @@ def forward(chart, values=(), names=("shop/db",), read=lambda image: Entrypoint(
 
 def back(annotations, chart=None):
     render = renderer(chart or web, {"podAnnotations": annotations})
-    return _move_plan.back(render({}), render, ["shop/db"])
+    return _move_plan.back(render({}), render, {"shop/db": "7"})
 
 
 def web(values):
@@ -195,12 +195,13 @@ def test_a_second_plan_adds_nothing():
 @pytest.mark.parametrize(
     ("annotations", "block"),
     [
-        (MOVED, {"raftsafe.io/inject": "false"}),
-        (MOVED | {"raftsafe.io/secrets": "(referenced)"}, {"raftsafe.io/inject": "false"}),
-        (MOVED | {REPLACE: "shop/db, tls"}, {REPLACE: "tls, -shop/db"}),
-        (MOVED | {REPLACE: "db, -tls"}, {"raftsafe.io/inject": "false"}),
-        (MOVED | {"raftsafe.io/secrets": "(referenced), api"}, {REPLACE: "-db"}),
-        (MOVED | {"raftsafe.io/env": "api:key as KEY"}, {REPLACE: "-db"}),
+        (MOVED, {"raftsafe.io/inject": "false", REPLACE: "-db@7"}),
+        (MOVED | {"raftsafe.io/secrets": "(referenced)"}, {"raftsafe.io/inject": "false", REPLACE: "-db@7"}),
+        (MOVED | {REPLACE: "shop/db, tls"}, {REPLACE: "-shop/db@7, tls"}),
+        (MOVED | {REPLACE: "db, -tls@5"}, {"raftsafe.io/inject": "false", REPLACE: "-db@7, -tls@5"}),
+        (MOVED | {REPLACE: "-db@5, tls"}, {REPLACE: "-db@7, tls"}),
+        (MOVED | {"raftsafe.io/secrets": "(referenced), api"}, {REPLACE: "-db@7"}),
+        (MOVED | {"raftsafe.io/env": "api:key as KEY"}, {REPLACE: "-db@7"}),
     ],
 )
 def test_moving_back_removes_the_sidecar_only_if_nothing_else_needs_it(annotations, block):

@@ -6,7 +6,7 @@ import pytest
 from aiohttp.test_utils import TestClient, TestServer
 
 from raftsafe.client.errors import UNAVAILABLE, ClientError
-from raftsafe.control.injector.serving import changes
+from raftsafe.control.injector.serving import changes, server
 from raftsafe.control.injector.serving.server import application
 from raftsafe.model.api.answers import History, Version
 
@@ -22,15 +22,18 @@ def template(annotations=None, secrets=("db",)):
     return {"metadata": {"annotations": annotations}, "spec": {"containers": [container]}}
 
 
-def history(newest, repeated=(), imported=()):
+def history(newest, repeated=(), imported=(), restored=False):
+    """Version 2 has the stamp 200."""
     versions = tuple(
-        Version(version=n, created_ms=0, fields=(), repeated=n in repeated, imported=n in imported)
+        Version(
+            version=n, created_ms=n * 100, fields=(), repeated=n in repeated, imported=n in imported, restored=restored
+        )
         for n in range(newest, 0, -1)
     )
     return lambda name: History(name=name, deleted=False, versions=versions)
 
 
-async def refusal(new, read_history, kind="Deployment", in_cluster=lambda stored: stored, secrets=("db",)):
+async def response_to(route, new, read_history, kind="Deployment", in_cluster=lambda stored: stored, secrets=("db",)):
     body = review_of(kind, new)
     stored = review_of(kind, template({INJECT: "true", REPLACE: "api, db, unused"}, secrets))["request"]["object"]
     stored = body["request"]["oldObject"] = stored | {"metadata": {"name": "web", "uid": "uid"}}
@@ -38,7 +41,11 @@ async def refusal(new, read_history, kind="Deployment", in_cluster=lambda stored
     finder = changes.ChangeFinder(lambda asked: in_cluster(stored) if asked.endswith(path) else None, read_history)
     app = application(INJECTOR, "raftsafe", lambda: True, find_changed=finder)
     async with TestClient(TestServer(app)) as client:
-        response = (await (await client.post("/omissions", json=body)).json())["response"]
+        return (await (await client.post(route, json=body)).json())["response"]
+
+
+async def refusal(*arguments, route="/omissions", **options):
+    response = await response_to(route, *arguments, **options)
     return "" if response["allowed"] else response["status"]["message"]
 
 
@@ -52,22 +59,32 @@ async def refusal(new, read_history, kind="Deployment", in_cluster=lambda stored
         {INJECT: "true", REPLACE: "unused, -other"},
         {INJECT: "true", REPLACE: "", "raftsafe.io/secrets": "token"},
         {REPLACE: "db"},
+        {INJECT: "false"},
+        {INJECT: "true", REPLACE: "unused, -db"},
+        {INJECT: "true", REPLACE: "unused, -db@100"},
+        {INJECT: "false", REPLACE: "-db@100, -api@200"},
     ],
 )
 async def test_dropping_a_changed_secret_is_denied(kind, left):
     assert "`safe move shop/db --back" in await refusal(template(left), history(2), kind)
 
 
+@pytest.mark.parametrize("route", ["/omissions", "/validate"])
 @pytest.mark.parametrize(
-    "new",
+    "left",
     [
-        template({INJECT: "false"}),
-        template({INJECT: "true", REPLACE: "unused, -db"}),
-        template({INJECT: "true", REPLACE: "-shop/db", "raftsafe.io/secrets": "token"}),
-        template({INJECT: "true", REPLACE: "db"}),
-        template(secrets=["other"]),
+        {INJECT: "false", REPLACE: "-db@200"},
+        {INJECT: "true", REPLACE: "unused, -db@200"},
+        {INJECT: "true", REPLACE: "-shop/db@200", "raftsafe.io/secrets": "token"},
     ],
 )
+async def test_a_stamp_lets_pods_go_back_only_while_the_store_has_its_values(left, route):
+    assert await refusal(template(left), history(2), route=route) == ""
+    assert await refusal(template(left), history(4, repeated=[2]), route=route) == ""
+    assert "write `-db@300` in" in await refusal(template(left), history(3), route=route)
+
+
+@pytest.mark.parametrize("new", [template({INJECT: "true", REPLACE: "db"}), template(secrets=["other"])])
 async def test_an_update_that_omits_nothing_that_it_needs_does_not_ask_the_store(new):
     asked = []
     assert (await refusal(new, asked.append), asked) == ("", [])
@@ -75,16 +92,21 @@ async def test_an_update_that_omits_nothing_that_it_needs_does_not_ask_the_store
 
 async def test_the_denial_names_every_secret_that_has_changed():
     said = await refusal(template(secrets=("api", "db")), history(2), secrets=("api", "db"))
-    assert "`safe move shop/api shop/db --back" in said and "write `-api, -db` in that list" in said
+    assert "`safe move shop/api shop/db --back" in said and "write `-api@200, -db@200` in" in said
 
 
 def test_a_name_cannot_be_both_replaced_and_exempted():
-    assert "either with or without" in ask(template({INJECT: "true", REPLACE: "db, -db"}))["status"]["message"]
+    assert "either with or without" in ask(template({INJECT: "true", REPLACE: "db, -db@200"}))["status"]["message"]
 
 
 async def test_a_secret_with_its_imported_values_can_be_dropped():
     assert await refusal(template(), history(1)) == await refusal(template(), history(3, repeated=[1])) == ""
     assert await refusal(template(), history(3, repeated=[2]))
+
+
+async def test_the_first_version_of_a_restored_store_is_no_import_by_itself():
+    assert await refusal(template(), history(1, restored=True))
+    assert await refusal(template(), history(1, imported=[1], restored=True)) == ""
 
 
 async def test_a_first_move_can_be_rolled_back_after_a_second_import():
@@ -117,13 +139,16 @@ async def test_a_secret_that_the_store_lacks_can_be_dropped():
 
 
 @pytest.mark.parametrize("code", ["unavailable", "forbidden"])
-async def test_without_the_store_only_an_update_that_says_so_goes_back(code):
+async def test_without_the_store_only_the_review_of_omissions_denies(code):
+    """The API server skips that review for an update that only turns injection off."""
     assert "the store does not answer" in await refusal(template(), failing(code))
-    assert await refusal(template({INJECT: "false"}), failing(code)) == ""
+    turned_off = template({INJECT: "false", REPLACE: "api, db, unused"})
+    response = await response_to("/validate", turned_off, failing(code))
+    assert response["allowed"] and "shop/db may be outdated" in response["warnings"][-1]
 
 
 async def test_a_store_that_hangs_is_not_waited_for(monkeypatch):
-    monkeypatch.setattr(changes, "TIMEOUT_SECONDS", 0.05)
+    monkeypatch.setattr(server, "OMISSION_TIMEOUT_SECONDS", 0.05)
     ended = threading.Event()
     assert "the store does not answer" in await refusal(template(), lambda name: ended.wait(10) and history(1)(name))
     ended.set()

@@ -11,7 +11,7 @@ from raftsafe.control.injector import pods
 from raftsafe.control.injector.annotations import INJECT, PREFIX, REPLACE_SECRETS, list_items
 from raftsafe.control.injector.pods import Pod
 from raftsafe.control.injector.replacement import environment, volumes
-from raftsafe.model.kube.pods import NOT_REPLACED, listed_for_replacement
+from raftsafe.model.kube.pods import NOT_REPLACED, listed_for_replacement, name_and_stamp
 
 FLAGGER_SUFFIX: Final = "-primary"
 """Ends the name of each object that Flagger copies."""
@@ -32,10 +32,11 @@ def listed(pod: Pod) -> set[str]:
     return {item.rpartition("/")[2] for item in items}
 
 
-def exempted(pod: Pod) -> set[str]:
-    """Return the Secrets that the annotation `replace-secrets` lists as not replaced, without their namespace."""
+def stamps(pod: Pod) -> dict[str, str]:
+    """Return the stamp of each Secret that `replace-secrets` lists as not replaced, by its name without a namespace."""
     items = list_items(_annotations(pod).get(PREFIX + REPLACE_SECRETS, ""))
-    return {item.removeprefix(NOT_REPLACED).rpartition("/")[2] for item in items if item.startswith(NOT_REPLACED)}
+    not_replaced = (name_and_stamp(item) for item in items if item.startswith(NOT_REPLACED))
+    return {name.rpartition("/")[2]: stamp for name, stamp in not_replaced}
 
 
 def _annotations(pod: Pod) -> Mapping[str, str]:

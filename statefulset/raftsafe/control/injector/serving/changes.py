@@ -1,4 +1,4 @@
-"""Asks the store whether the secrets that an update drops have changed since their import.
+"""Asks the store whether the secrets that an update drops have changed since they were copied.
 
 Anyone can send a review. So the store is asked only about a workload that the API server has with the same UID, which
 a stranger cannot guess, and only about the secrets that this workload replaces.
@@ -19,8 +19,6 @@ from raftsafe.model.api.answers import History
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube.documents import Document
 
-TIMEOUT_SECONDS: Final = 8.0
-"""How long to wait for all answers. The API server waits ten seconds for this review."""
 THREADS: Final = 4
 
 log = logging.getLogger("safe-control.webhook")
@@ -34,31 +32,30 @@ class ChangeFinder:
         self._read_history = read_history
         self._threads = ThreadPoolExecutor(THREADS, "changes")  # dedicated, so a slow store blocks nothing else
 
-    async def __call__(self, review: Mapping[str, Any]) -> str:
-        """Return why the update is denied, or "" if each secret that it drops is known to be unchanged."""
-        dropped = dropped_secrets(review)
-        if not dropped:
-            return ""
-        reading = self._threads.submit(self._changed, review["request"], time.monotonic() + TIMEOUT_SECONDS)
+    async def __call__(self, review: Mapping[str, Any], timeout: float) -> dict[str, str] | None:
+        """Return the changed secrets that an update drops, with their newest stamps, or None if nobody can tell."""
+        if not dropped_secrets(review):
+            return {}
+        reading = self._threads.submit(self._changed, review["request"], time.monotonic() + timeout)
         try:
-            changed = await asyncio.wait_for(asyncio.wrap_future(reading), TIMEOUT_SECONDS)
+            return await asyncio.wait_for(asyncio.wrap_future(reading), timeout)
         except (TimeoutError, ClientError, UnavailableError, ForbiddenError) as error:
             cause = error.code if isinstance(error, ClientError) else type(error).__name__
             log.warning("cannot tell whether a workload goes back to an outdated Secret: %s", cause)
-            return omissions.denial_of_unknown(dropped)
-        return omissions.denial_of_changed(changed) if changed else ""
+            return None
 
-    def _changed(self, request: Mapping[str, Any], deadline: float) -> list[str]:
+    def _changed(self, request: Mapping[str, Any], deadline: float) -> dict[str, str]:
         claimed = request["oldObject"]["metadata"]
         path = kube_paths.workloads(request["kind"]["kind"]).one(request["namespace"], str(claimed.get("name")))
         stored = self._read_object(path)
         if stored is None or stored["metadata"]["uid"] != claimed.get("uid"):
-            return []
-        changed = []
-        for name in dropped_secrets({"request": {**request, "oldObject": stored}}):
+            return {}
+        changed = {}
+        for name, stamp in dropped_secrets({"request": {**request, "oldObject": stored}}).items():
             if time.monotonic() > deadline:
                 raise TimeoutError
             with Tolerating("not_found"):
-                if omissions.has_changed(self._read_history(name)):
-                    changed.append(name)
+                history = self._read_history(name)
+                if omissions.has_changed(history, stamp):
+                    changed[name] = omissions.newest_stamp(history)
         return changed

@@ -5,7 +5,7 @@ A slow replica stays in service. One that answers no probe becomes unready after
 The webhooks do not authenticate their callers. Anyone who can connect can learn which members are unavailable, and
 whether a container of a given pod has a launcher. They can also have the ConfigMap `raftsafe-ca`, which has only a
 public certificate, created in a namespace. Only a caller who knows a workload's UID learns anything about a secret:
-whether one that this workload replaces has changed (changes.py).
+whether and when one that this workload replaces has changed (changes.py).
 """
 
 import asyncio
@@ -22,11 +22,13 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from raftsafe.control.injector import omissions
 from raftsafe.control.injector.admission import (
     Policies,
     allow,
     deny,
     disrupted_pod,
+    dropped_secrets,
     exec_request,
     needs_services,
     policy_namespace,
@@ -55,6 +57,10 @@ SHUTDOWN_TIMEOUT_SECONDS: Final = 10.0
 _BACKLOG: Final = 1024
 """Each concurrent review has its own connection. One that the kernel drops is tried again only after a second."""
 
+OMISSION_TIMEOUT_SECONDS: Final = 8.0
+SWITCH_OFF_TIMEOUT_SECONDS: Final = 1.5
+"""How long the reviews of a workload wait for the store. The API server waits ten and two seconds for them."""
+
 DISRUPTION_TIMEOUT_SECONDS: Final = 10.0
 """How long the API server waits for the review of a disruption (base/control/webhook.yaml)."""
 DISRUPTION_THREADS: Final = 5
@@ -66,7 +72,7 @@ log = logging.getLogger("safe-control.webhook")
 _Handler = Callable[[web.Request], Awaitable[web.Response]]
 ReadPolicies = Callable[[str, bool], Awaitable[Policies]]
 _CreateBundle = Callable[[str], Awaitable[None]]
-_FindChanged = Callable[[dict[str, Any]], Awaitable[str]]
+_FindChanged = Callable[[dict[str, Any], float], Awaitable[dict[str, str] | None]]
 _FindPrefix = Callable[[dict[str, Any]], Awaitable[list[str]]]
 FindObstacles = Callable[[str, bool], list[str]]
 """Takes a pod's name and whether it is being evicted, and describes why it may not be stopped yet. It may block."""
@@ -85,8 +91,8 @@ def application(
 ) -> web.Application:
     """Return the web application with the admission routes and the probes. `read` lists a namespace's policies, and
     `create_bundle` gives a namespace the ConfigMap that injected pods mount. `trouble` returns what the replica cannot
-    do, ready or not, which is then the text of the readiness probe. `find_changed` returns why an update may not
-    send pods back to a Secret, or "". `find_prefix` returns the words that give an executed command its variables.
+    do, ready or not, which is then the text of the readiness probe. `find_changed` finds the outdated Secrets that
+    an update goes back to. `find_prefix` returns the words that give an executed command its variables.
     """
 
     async def mutate(request: web.Request) -> web.Response:
@@ -121,6 +127,7 @@ def application(
             policies = await _read_policies(read, request, body)
             decide = functools.partial(review_workload, body, injector, namespace, policies)
             answer = _within_budget(decide, body, warn_of_denial)
+            answer = await _with_outdated_secrets(answer, body, find_changed)
         except (ValueError, RecursionError) as error:
             return _bad_request(error)
         return _last_on_connection(answer)
@@ -178,14 +185,33 @@ def _log_outcome(reviewed: dict[str, Any], response: dict[str, Any]) -> None:
         log.info("pod %s in %s %s", pod_name, reviewed.get("namespace"), outcome)
 
 
+async def _with_outdated_secrets(
+    answer: dict[str, Any], body: dict[str, Any], find_changed: _FindChanged | None
+) -> dict[str, Any]:
+    """Deny an update that is known to go back to an outdated Secret, and otherwise return `answer`.
+
+    An update that only turns `inject` off gets no other review, so that it works during an outage.
+    """
+    if find_changed is None or not answer["response"]["allowed"]:
+        return answer
+    changed = await find_changed(body, SWITCH_OFF_TIMEOUT_SECONDS)
+    if changed:
+        return deny(body, omissions.describe_changed(changed))
+    if changed is None:
+        answer["response"].setdefault("warnings", []).append(omissions.warn_of_unknown(dropped_secrets(body)))
+    return answer
+
+
 def _omission_handler(find_changed: _FindChanged) -> _Handler:
     """Return the handler that reviews a change of the Secrets that a workload replaces."""
 
     async def handle(request: web.Request) -> web.Response:
         try:
             body = await _read_object(request)
-            cause = await find_changed(body)
-            return _last_on_connection(deny(body, cause) if cause else allow(body))
+            changed = await find_changed(body, OMISSION_TIMEOUT_SECONDS)
+            if changed is None:
+                return _last_on_connection(deny(body, omissions.describe_unknown(dropped_secrets(body))))
+            return _last_on_connection(deny(body, omissions.describe_changed(changed)) if changed else allow(body))
         except (ValueError, RecursionError) as error:
             return _bad_request(error)
 
