@@ -120,12 +120,13 @@ def _due(state, pod):
 def audit(world, name, old, new, since):
     """The audit lines after the index `since` show how `old` became `new`."""
 
-    def missing():
-        return _unexplained([one for one in world.audit() if _is_change(one, name, since)], old, new)
+    def lines():
+        """In the order of the log, whichever node has written them."""
+        return sorted((one for one in world.audit() if _is_change(one, name, since)), key=lambda one: one["index"])
 
     until(
-        lambda: not missing(),
-        lambda: f"a line about {name} shows {missing()}",
+        lambda: not _unexplained(lines(), old, new),
+        lambda: f"a line about {name} shows {_unexplained(lines(), old, new)}: {lines()}",
         pause=0.01,
         error=functools.partial(Violation, "audit"),
     )

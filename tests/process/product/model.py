@@ -228,7 +228,8 @@ def put(
         return Secret((Version(first, fields),), grants or frozenset(), window, undecided=grants is None, born=born)
     trial, settled = None, secret.settled()
     is_settled = bool(settled) and settled[0] == fields
-    spared = way_back(secret) if not secret.deleted and (canary or is_settled) else spares
+    keeps_way_back = not secret.trial if is_settled else canary  # a canary that is cancelled has made room already
+    spared = way_back(secret) if keeps_way_back and not secret.deleted else spares
     is_newest = (fields, window) == (secret.current.fields, secret.window) and grants in (None, secret.grants)
     if canary and secret.trial and not secret.deleted and is_newest and (secret.trial.pause or not pause):
         return secret
