@@ -51,9 +51,9 @@ def describe_changed(stamps: Mapping[str, str]) -> str:
     """Return the message for an update that drops secrets which have changed. `stamps` has their newest ones."""
     entries = ", ".join(as_not_replaced(name.partition("/")[2], stamp) for name, stamp in stamps.items())
     return (
-        f"the pods would read {', '.join(stamps)} from Kubernetes again, but the store has newer values; keep the "
-        f"annotations of raftsafe as they are, with Helm by passing the raftsafe.yaml of `safe move`. To go back, run "
-        f"`safe move {' '.join(stamps)} --back -- helm upgrade ...`. Without Helm, first copy the values "
+        f"the pods would read {', '.join(stamps)} from Kubernetes again, which may lack a change in the store; keep "
+        "the annotations of raftsafe as they are, with Helm by passing the raftsafe.yaml of `safe move`. To go back, "
+        f"run `safe move {' '.join(stamps)} --back -- helm upgrade ...`. Without Helm, first copy the values "
         f"({DOCS}/operating.md#2-copy-the-secrets), and then write `{entries}` in {PREFIX}{REPLACE_SECRETS}"
     )
 

@@ -14,6 +14,7 @@ from raftsafe.cli.doctor.moves.prediction import REPLACE, Workload, why_unserved
 from raftsafe.cli.doctor.moves.references import Reference
 from raftsafe.cli.doctor.moves.scene import LiveSecret, Scene
 from raftsafe.control.injector.annotations import INJECT
+from raftsafe.control.injector.replacement import secret_names
 from raftsafe.kube import ownership, pod_status
 from raftsafe.kube.secret_writers import CERT_MANAGER, Writer, writer_of
 from raftsafe.model import grants
@@ -63,6 +64,8 @@ def still_needed(scene: Scene, workloads: Sequence[Workload]) -> Iterator[Findin
     for source, reference in remaining_references(scene):
         if _is_kept_on_purpose(scene, source, reference):
             on_purpose.append(f"{source.title} reads {reference.secret}")
+        elif _has_moved_back(source, reference) and not _is_broken(scene, reference):
+            kept.add(reference.secret)
         elif reference.secret in replaced or _was_meant_to_move(scene, source, reference):
             yield _reference_finding(scene, source, reference, is_replaced=reference.secret in replaced)
         elif reference.use == "replaceable" and (not source.is_live or is_stored(scene, reference.secret)):
@@ -92,6 +95,10 @@ def _is_kept_on_purpose(scene: Scene, source: Object, reference: Reference) -> b
     """Charts rarely take annotations for their tests, and a database must start without its applier."""
     is_excused = source.is_test or _is_rotated_database(scene, source, reference)
     return is_excused and is_stored(scene, reference.secret) and not _is_broken(scene, reference)
+
+
+def _has_moved_back(source: Object, reference: Reference) -> bool:
+    return reference.use == "replaceable" and reference.secret.partition("/")[2] in secret_names.stamps(source.template)
 
 
 def _was_meant_to_move(scene: Scene, source: Object, reference: Reference) -> bool:
