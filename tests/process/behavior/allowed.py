@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from .differences import Difference, InAdmission, InStore
+from .store import WAITS
 
 
 @dataclasses.dataclass(frozen=True)
@@ -85,7 +86,17 @@ def _put_keeps_a_start_time(found: Difference) -> bool:
     return has_omitted_it and found.new.files.keys() <= found.old.files.keys()
 
 
+def _apply_of_a_value_on_trial_waits(found: Difference) -> bool:
+    if not isinstance(found, InStore) or not found.before.is_on_trial:
+        return False
+    has_only_waited = found.new == dataclasses.replace(found.old, code=WAITS)
+    return has_only_waited and found.command.applies_without_canary(found.before.value)
+
+
 ALLOWED: Final = (
+    Allowed(
+        "aebad735", _apply_of_a_value_on_trial_waits, "0.11.0 exited with 0 while the value could still be undone."
+    ),
     Allowed(
         "aebad735",
         _write_that_would_lose_something_is_refused,

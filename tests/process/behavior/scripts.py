@@ -32,6 +32,11 @@ class Command:
     def words(self) -> list[str]:
         return self.line.split()
 
+    def applies_without_canary(self, fields: dict[str, str]) -> bool:
+        """Return whether this is an apply that declares these fields, and asks for no canary."""
+        declared = json.loads(self.stdin)["secrets"][NAME] if self.words[0] == "apply" else {}
+        return declared.get("fields") == fields and not declared.get("canary")
+
     def __str__(self) -> str:
         pipe = f"printf {shlex.quote(self.stdin)} | " if self.stdin else ""
         return f"{pipe}safe {shlex.join(self.words)}"
@@ -53,6 +58,7 @@ def scripts(seed: int, count: int) -> Iterator[Script]:
     yield first, trial, Command("apply -f -", json.dumps(reverted_file))
     without_canary = {"secrets": {NAME: {"value": first.stdin}}}
     yield first, trial, Command(f"rollout undo {NAME}"), Command("apply -f -", json.dumps(without_canary))
+    yield first, trial, Command("apply -f -", json.dumps({"secrets": {NAME: {"fields": {"value": trial.stdin}}}}))
     yield first, *[right] * 11, rollback  # more versions than the history keeps
     large_first, large = (Command(each.line, each.stdin.ljust(2000)) for each in (first, right))
     yield Command("quota set demo --bytes 5500"), large_first, large, large, rollback  # room for two versions

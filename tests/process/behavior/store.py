@@ -41,6 +41,14 @@ class Outcome:
 
 NOTHING: Final = Outcome(0, {}, {}, [], False, False, {}, "")
 """The state before a script's first command."""
+WAITS: Final = -1
+"""Stands for the exit code of a command that waits for a canary's verdict."""
+WAITING_SECONDS: Final = 15
+HANGING_SECONDS: Final = 120
+
+
+def _is_on_trial(history: dict[str, Any]) -> bool:
+    return (history.get("canary") or {}).get("state") == "running"
 
 
 class Store(Cluster):
@@ -86,7 +94,7 @@ class Store(Cluster):
         backup = self._folder / f"{Path(self._name).name}.backup"
         words = [{NAME: self._name, BACKUP: str(backup)}.get(word, word) for word in command.words]
         stdin = command.stdin.replace(NAME, self._name).encode()
-        code, _, said = self._safe.run([*words, "--timeout", "60"], stdin, self.client_env())
+        code, said = self._run_safe(command, words, stdin)
         self._wait_for_pods()
         history = self._read("history")
         if not history.get("deleted"):
@@ -94,13 +102,29 @@ class Store(Cluster):
         return Outcome(
             code,
             self._files(),
-            {name: base64.b64decode(text).decode() for name, text in self._fields.items()},
+            self._value(),
             [each["version"] for each in history.get("versions", ())],
-            (history.get("canary") or {}).get("state") == "running",
+            _is_on_trial(history),
             history.get("deleted", False),
             history,
             said.decode(),
         )
+
+    def _run_safe(self, command: Command, words: list[str], stdin: bytes) -> tuple[int, bytes]:
+        """Return the exit code and the standard error. No canary ends here, so a wait for its verdict is cut short."""
+        may_wait = command.applies_without_canary(self._value()) and _is_on_trial(self._read("history"))
+        seconds = WAITING_SECONDS if may_wait else HANGING_SECONDS
+        try:
+            code, _, said = self._safe.run([*words, "--timeout", "60"], stdin, self.client_env(), seconds)
+        except TimeoutError as error:
+            if may_wait:
+                return WAITS, b""
+            error.add_note("\n".join([f"the last command hangs in {self._folder.name}:", *map(str, self._script)]))
+            raise
+        return code, said
+
+    def _value(self) -> dict[str, str]:
+        return {name: base64.b64decode(text).decode() for name, text in self._fields.items()}
 
     def _read(self, part: str) -> dict[str, Any]:
         """Return a part of the secret, or nothing if that is deleted or does not exist."""
