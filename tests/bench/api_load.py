@@ -59,15 +59,16 @@ class Load(NamedTuple):
     """The same in the second half, which excludes the first list."""
 
 
-def _scenarios() -> dict[str, dict[str, dict[str, Any]]]:
+def _scenarios(*, is_checkout: bool = True) -> dict[str, dict[str, dict[str, Any]]]:
     """Return, for each row, the options of the put that begins each secret's change."""
     everybody = {"grants": ["*/*"]}
+    unchecked = {"allow_suspicious": True} if is_checkout else {}  # the last release neither needs nor knows it
     return {
         "1 canary for all pods": {"team-0/all": {**everybody, "canary": True}},
         "32 canaries, a namespace each": {f"{ns}/wide": {"grants": [f"{ns}/*"], "canary": True} for ns in NAMESPACES},
         "32 canaries, a workload each": {f"{ns}/own": {"grants": [f"{ns}/app-0"], "canary": True} for ns in NAMESPACES},
         "waiting for an applier and a date": {
-            "team-0/applied": {**everybody, "applier": "team-0/absent", "allow_suspicious": True},
+            "team-0/applied": {**everybody, "applier": "team-0/absent", **unchecked},
             "team-0/later": {**everybody, "canary": True, "not_before_ms": round(time.time() * 1000) + DAY_MS},
         },
     }
@@ -254,7 +255,7 @@ def run(plan: Plan, said: Callable[[str], None]) -> list[Line]:
         checkout = builds.Build("checkout", {"safe-node": programs.command("safe-node")})
         for build in (checkout, builds.of_revision(builds.LAST_RELEASE, folder / "build")):
             with _running(build, plane) as (http, relay):
-                for row, changes in _scenarios().items():
+                for row, changes in _scenarios(is_checkout=build is checkout).items():
                     loads[row].append(_measure(http, relay, plane, plan, changes))
                     said(f"{build.name}: {row}: {loads[row][-1]}")
     figures = (("requests", "/s"), ("received", "KiB/s"), ("received in the second half", "KiB/s"))
