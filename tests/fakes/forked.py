@@ -104,7 +104,8 @@ def _serve(control: socket.socket) -> list[str]:
             os.close(each)
         answer.sendall(b"%d\n" % process)
         _, status = os.waitpid(process, 0)
-        answer.sendall(b"%d\n" % os.waitstatus_to_exitcode(status))
+        with contextlib.suppress(BrokenPipeError):  # the caller has stopped waiting, and killed the command
+            answer.sendall(b"%d\n" % os.waitstatus_to_exitcode(status))
         os._exit(0)
     with answer, answer.makefile("r") as asked:
         args, env = json.loads(asked.read())
