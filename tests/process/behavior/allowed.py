@@ -27,7 +27,8 @@ def _vault_annotations_count_however_true_is_spelled(found: Difference) -> bool:
     if spelling not in ("1", "t", "T", "TRUE", "True"):
         return False
     if found.is_rejected:
-        return "vault.hashicorp.com/" in found.new.rejection
+        # With only one directory, a file of Vault's annotations can hide a listed secret, as it does with "true".
+        return any(words in found.new.rejection for words in ("vault.hashicorp.com/", "has no file: the rendered file"))
     return all(each.endswith(" has secrets in /run/secrets/raftsafe") for each in found.lost)
 
 
