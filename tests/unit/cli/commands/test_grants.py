@@ -1,15 +1,14 @@
 """What `safe` reports after revoking grants."""
 
 import json
-import os
+import pstats
 import subprocess
-import time
-
-import pytest
+import sys
 
 from raftsafe.cli.commands.grants import classify_revocation
 
-from ....fakes.safe_command import INSTALLED, shell
+from ....fakes.growth import assert_linear
+from ....fakes.safe_command import shell
 
 
 def test_revocation_is_classified_by_the_remaining_grants():
@@ -26,24 +25,25 @@ def test_revocation_is_classified_by_the_remaining_grants():
     assert came(["a/*"], ["a/*", "*/*"], ["*/*"]) == ((), ("a/*",), (), (("a/*", "*/*"),))
 
 
-def test_revocation_of_many_grants_takes_linear_time():
-    revoked = [f"team-{number}/web" for number in range(2000)]
-    kept = [f"team-{number}/api" for number in range(2000)]
-    began = time.process_time()
-    assert classify_revocation(revoked, revoked + kept, kept).gone == tuple(revoked)
-    assert time.process_time() - began < 0.5  # comparing each pair takes several seconds
+def test_revocation_of_many_grants_takes_linear_work():
+    def revoke(count):
+        revoked = [f"team-{number}/web" for number in range(count)]
+        kept = [f"team-{number}/api" for number in range(count)]
+        assert classify_revocation(revoked, revoked + kept, kept).gone == tuple(revoked)
+
+    assert_linear(int, revoke)
 
 
-@pytest.mark.slow
-def test_put_with_many_grants_takes_linear_time(safe):
-    def seconds_to_repeat(count):
+def test_put_with_many_grants_takes_linear_work(safe, tmp_path):
+    def calls_to_repeat(count):
         put = ("put", f"a/key-{count}", *(f"--for=team-{number}/web" for number in range(count)))
         assert safe(*put, stdin=b"first").code == 0
-        before = os.times().children_user
-        subprocess.run([INSTALLED, *put], input=b"second", env=safe.env, capture_output=True, check=True)
-        return os.times().children_user - before
+        profiled = [sys.executable, "-m", "profiling.tracing", "-o", tmp_path / "calls", "-m", "raftsafe.cli", *put]
+        subprocess.run(profiled, input=b"second", env=safe.env, capture_output=True, check=True)
+        return pstats.Stats(str(tmp_path / "calls")).total_calls
 
-    assert seconds_to_repeat(4000) < 10 * seconds_to_repeat(400)
+    small, medium, large = map(calls_to_repeat, (400, 800, 1600))
+    assert 0 < large - medium < 3 * (medium - small)  # comparing each pair gives four times as many
 
 
 def test_grant_and_revoke_change_the_grants(safe, server):

@@ -2,9 +2,7 @@
 
 import json
 import signal
-import sys
 import tracemalloc
-from collections.abc import Callable
 
 import pytest
 from aiohttp.test_utils import TestClient, TestServer
@@ -17,6 +15,7 @@ from raftsafe.control.injector.serving import budget
 from raftsafe.control.injector.serving.server import application
 
 from .....fakes import object_readers
+from .....fakes.growth import assert_linear
 from .....fakes.large_pods import SHAPES, review_of
 from ..webhook import INJECTOR, ask, denial, injected, pod
 
@@ -24,30 +23,6 @@ pytestmark = pytest.mark.slow
 
 DB = {"raftsafe.io/replace-secrets": "db"}
 ALL_OF_DB = [{"secretRef": {"name": "db"}}]
-
-
-def steps(action: Callable[[], object]) -> int:
-    """Count the calls and the lines that run. Calls alone would miss a loop that makes none."""
-    count, earlier = 0, sys.gettrace()
-
-    def note(*_: object) -> Callable[..., object]:
-        nonlocal count
-        count += 1
-        return note
-
-    sys.settrace(note)
-    try:
-        action()
-    finally:
-        sys.settrace(earlier)
-    return count
-
-
-def assert_linear(build: Callable[[int], object], read: Callable[[object], object]) -> None:
-    """Each further entry must cost as much as an earlier one. Differences leave out what every pod costs."""
-    read(build(39))  # imports, and patterns that are compiled once
-    small, medium, large = (steps(lambda each=each: read(each)) for each in map(build, (40, 80, 160)))
-    assert large - medium <= 2.15 * (medium - small) + 100
 
 
 @pytest.mark.parametrize("shape", SHAPES)
