@@ -27,8 +27,7 @@ def _vault_annotations_count_however_true_is_spelled(found: Difference) -> bool:
     if spelling not in ("1", "t", "T", "TRUE", "True"):
         return False
     if found.is_rejected:
-        # With only one directory, a file of Vault's annotations can hide a listed secret, as it does with "true".
-        return any(words in found.new.rejection for words in ("vault.hashicorp.com/", "has no file: the rendered file"))
+        return "vault.hashicorp.com/" in found.new.rejection
     return all(each.endswith(" has secrets in /run/secrets/raftsafe") for each in found.lost)
 
 
@@ -47,6 +46,7 @@ _MISTAKES: Final = (
     ("agent-pre-populate-only", "agent-pre-populate-only is ambiguous"),
     ("$(PASSWORD)", "gets no value from a secret"),
     ("agent-inject-secret-", "cannot be written"),
+    ("agent-inject-secret-", "has no file: the rendered file"),
     ("raftsafe.io/render", "has no file: the rendered file"),
     ("raftsafe-sidecar", "because the pod declares a container"),
 )
