@@ -209,7 +209,7 @@ def test_a_rollback_to_before_the_second_move_is_denied_and_a_move_back_is_not(p
     release.move("--back")
     release.deploy()
     assert release.password() == NEW_PASSWORD
-    assert release.annotations()["raftsafe.io/replace-secrets"].startswith("api, -db@")
+    assert re.fullmatch(r"api, -db@\d+", release.annotations()["raftsafe.io/replace-secrets"])
     assert "helm upgrade" in release.run(f"safe move {release.namespace}/api -- {UPGRADE}")  # the Job uses only db
     release.move()
     release.deploy()

@@ -23,7 +23,7 @@ from typing import Any, Final
 from raftsafe.control.injector.entrypoint import Entrypoint
 from raftsafe.control.injector.entrypoint import parse as parse_entrypoint
 from raftsafe.model import quantity
-from raftsafe.model.kube.pods import NOT_REPLACED, listed_for_replacement, name_and_stamp
+from raftsafe.model.kube.pods import NOT_REPLACED, listed_as_not_replaced, listed_for_replacement
 from raftsafe.sidecar.settings import notify_rule, render_rules, replacement
 from raftsafe.sidecar.settings.render_rules import RenderRule
 from raftsafe.sidecar.wire.names import is_secret
@@ -221,8 +221,7 @@ def _parse_secret_names(text: str) -> tuple[str, ...]:
     # is_secret() needs a namespace, for which `own` is a placeholder.
     if not all(is_secret(f"own/{name}") for name in names):
         raise ValueError("names of Secrets in the pod's namespace, separated by commas")
-    not_replaced = {name_and_stamp(item)[0] for item in list_items(text) if item.startswith(NOT_REPLACED)}
-    if not_replaced.intersection(names):
+    if not set(names).isdisjoint(listed_as_not_replaced(text)):
         raise ValueError(f"a list that has each name either with or without `{NOT_REPLACED}`")
     return names
 

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from raftsafe.control.injector import pods
-from raftsafe.control.injector.annotations import INJECT, PREFIX, REPLACE_SECRETS, list_items
+from raftsafe.control.injector.annotations import INJECT, PREFIX, REPLACE_SECRETS
 from raftsafe.control.injector.pods import Pod
 from raftsafe.control.injector.replacement import environment, volumes
-from raftsafe.model.kube.pods import NOT_REPLACED, listed_for_replacement, name_and_stamp
+from raftsafe.model.kube.pods import listed_as_not_replaced, listed_for_replacement
 
 FLAGGER_SUFFIX: Final = "-primary"
 """Ends the name of each object that Flagger copies."""
@@ -34,9 +34,8 @@ def listed(pod: Pod) -> set[str]:
 
 def stamps(pod: Pod) -> dict[str, str]:
     """Return the stamp of each Secret that `replace-secrets` lists as not replaced, by its name without a namespace."""
-    items = list_items(_annotations(pod).get(PREFIX + REPLACE_SECRETS, ""))
-    not_replaced = (name_and_stamp(item) for item in items if item.startswith(NOT_REPLACED))
-    return {name.rpartition("/")[2]: stamp for name, stamp in not_replaced}
+    not_replaced = listed_as_not_replaced(_annotations(pod).get(PREFIX + REPLACE_SECRETS, ""))
+    return {name.rpartition("/")[2]: stamp for name, stamp in not_replaced.items()}
 
 
 def _annotations(pod: Pod) -> Mapping[str, str]:
