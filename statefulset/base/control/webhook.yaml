@@ -245,8 +245,7 @@ webhooks:
           has(part.metadata.annotations) && part.metadata.annotations.exists(key, key.startsWith('raftsafe.io/'))
           || has(part.metadata.labels) && 'raftsafe.io/inject' in part.metadata.labels)))
   # Denies the update that would send pods back to an outdated Secret unasked, as a rollback or a revert can. It is not
-  # skipped if it fails, because the running pods have the right values. An update that sets `inject: "false"` and keeps
-  # the list is the way out of an outage, so only the webhook above reviews it.
+  # skipped if it fails, because the running pods have the right values.
   - name: omissions.raftsafe.io
     admissionReviewVersions: [v1]
     clientConfig:
@@ -285,12 +284,62 @@ webhooks:
           : [workload, workload.spec.template]).exists(part, has(part.metadata) && (
           has(part.metadata.annotations) && part.metadata.annotations.exists(key, key.startsWith('raftsafe.io/'))
           || has(part.metadata.labels) && 'raftsafe.io/inject' in part.metadata.labels)))
-      # The pair has the old and the new template, each as its annotations `inject` and `replace-secrets`.
+      # The pair has the old and the new template, each as its `inject` and `replace-secrets`. A label counts too.
       - name: changes-replaced-secrets
         expression: >-
           [[dyn(oldObject), dyn(object)]
           .map(workload, has(workload.spec.jobTemplate) ? workload.spec.jobTemplate.spec.template : workload.spec.template)
-          .map(template, has(template.metadata) && has(template.metadata.annotations) ? template.metadata.annotations : {})
-          .map(annotations, ['raftsafe.io/inject', 'raftsafe.io/replace-secrets'].map(key, key in annotations ? annotations[key] : ''))]
-          .exists(pair, pair[0][1] != '' && pair[0] != pair[1] && pair[0][0] != 'false'
+          .map(template, has(template.metadata) ? template.metadata : {})
+          .map(metadata, [has(metadata.annotations) ? metadata.annotations : {}, has(metadata.labels) ? metadata.labels : {}])
+          .map(maps, ['raftsafe.io/inject', 'raftsafe.io/replace-secrets']
+          .map(key, key in maps[0] ? maps[0][key] : key in maps[1] ? maps[1][key] : ''))]
+          .exists(pair, pair[0][1] != '' && pair[0][0] != 'false' && pair[1] != pair[0]
           && (pair[1][0] != 'false' || pair[1][1] != pair[0][1]))
+  # The same check for an update that sets `inject: "false"` and keeps the list. That is the way out of an outage, so it
+  # is skipped if it fails. Change the two together.
+  - name: switch-off.raftsafe.io
+    admissionReviewVersions: [v1]
+    clientConfig:
+      service:
+        name: safe-control
+        namespace: raftsafe
+        path: /switch-off
+        port: 443
+    sideEffects: None
+    failurePolicy: Ignore
+    timeoutSeconds: 10
+    rules:
+      - apiGroups: [apps]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [deployments, statefulsets, daemonsets]
+        scope: Namespaced
+      - apiGroups: [batch]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [jobs, cronjobs]
+        scope: Namespaced
+    namespaceSelector:
+      matchExpressions:
+        - key: kubernetes.io/metadata.name
+          operator: NotIn
+          values: [kube-system, kube-public, kube-node-lease, raftsafe]
+        - key: raftsafe.io/store
+          operator: DoesNotExist
+    matchConditions:
+      - name: mentions-raftsafe
+        expression: >-
+          [dyn(object), dyn(oldObject)].exists(workload, workload != null && (has(workload.spec.jobTemplate)
+          ? [workload, workload.spec.jobTemplate, workload.spec.jobTemplate.spec.template]
+          : [workload, workload.spec.template]).exists(part, has(part.metadata) && (
+          has(part.metadata.annotations) && part.metadata.annotations.exists(key, key.startsWith('raftsafe.io/'))
+          || has(part.metadata.labels) && 'raftsafe.io/inject' in part.metadata.labels)))
+      - name: switches-off
+        expression: >-
+          [[dyn(oldObject), dyn(object)]
+          .map(workload, has(workload.spec.jobTemplate) ? workload.spec.jobTemplate.spec.template : workload.spec.template)
+          .map(template, has(template.metadata) ? template.metadata : {})
+          .map(metadata, [has(metadata.annotations) ? metadata.annotations : {}, has(metadata.labels) ? metadata.labels : {}])
+          .map(maps, ['raftsafe.io/inject', 'raftsafe.io/replace-secrets']
+          .map(key, key in maps[0] ? maps[0][key] : key in maps[1] ? maps[1][key] : ''))]
+          .exists(pair, pair[0][1] != '' && pair[0][0] != 'false' && pair[1][0] == 'false' && pair[1][1] == pair[0][1])

@@ -67,6 +67,37 @@ def test_only_workloads_that_mention_raftsafe_are_sent(metadata, sent):
         assert evaluate(condition["expression"], object={"spec": plain}, oldObject=workload) == sent
 
 
+@pytest.mark.parametrize("place", ["annotations", "labels"])
+@pytest.mark.parametrize(
+    ("old", "new", "reviewer"),
+    [
+        (("true", "db"), ("true", "db"), None),
+        (("true", "db"), ("false", "db"), "switch-off"),
+        (("true", "db"), ("false", "-db@1"), "omissions"),
+        (("true", "db"), ("true", "api"), "omissions"),
+        (("true", "db"), (None, "db"), "omissions"),
+        (("true", ""), ("false", ""), None),
+        (("false", "db"), ("false", "db"), None),
+        (("false", "db"), (None, ""), None),
+    ],
+)
+def test_an_update_that_may_go_back_to_a_secret_has_one_reviewer(place, old, new, reviewer):
+    def workload(inject, replaced):
+        metadata = {"labels": {}, "annotations": {"raftsafe.io/replace-secrets": replaced}}
+        if inject:
+            metadata[place]["raftsafe.io/inject"] = inject
+        return {"spec": {"template": {"metadata": metadata}}}
+
+    values = {"oldObject": workload(*old), "object": workload(*new)}
+    hooks = the("ValidatingWebhookConfiguration")["webhooks"][1:]
+    matched = [
+        hook["name"]
+        for hook in hooks
+        if all(evaluate(each["expression"], **values) for each in hook["matchConditions"])
+    ]
+    assert matched == ([f"{reviewer}.raftsafe.io"] if reviewer else [])
+
+
 def called(pod: dict[str, Any]) -> list[bool]:
     hooks = the("MutatingWebhookConfiguration")["webhooks"][:2]
     return [all(evaluate(each["expression"], object=pod) for each in hook["matchConditions"]) for hook in hooks]

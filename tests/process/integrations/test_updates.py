@@ -69,27 +69,30 @@ def test_without_safe_control_only_an_update_that_says_so_goes_back_to_a_secret(
     Cluster(plane.kubeconfig).kubectl("apply", "-f", "-", stdin=manifests.render(manifests.load()))
     path = f"/apis/{'apps' if kind == 'Deployment' else 'batch'}/v1/namespaces/default/{kind.lower()}s"
 
-    def workload(name, annotations, image="app:1"):
+    def workload(name, annotations, labels, image="app:1"):
         pod = {"containers": [{"name": "app", "image": image}]}
-        template = {"metadata": {"labels": {"app": name}, "annotations": annotations}, "spec": pod}
+        template = {"metadata": {"labels": {"app": name, **labels}, "annotations": annotations}, "spec": pod}
         spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
         if kind == "CronJob":
             pod["restartPolicy"] = "Never"
             spec = {"schedule": "@daily", "jobTemplate": {"spec": {"template": template}}}
         return {"metadata": {"name": name}, "spec": spec}
 
-    def is_admitted(name, annotations):
-        answer = plane.http.put(f"{path}/{name}?dryRun=All", json=workload(name, annotations, "app:2"))
+    def is_admitted(name, annotations, labels=None):
+        answer = plane.http.put(f"{path}/{name}?dryRun=All", json=workload(name, annotations, labels or {}, "app:2"))
         assert answer.is_success or "omissions.raftsafe.io" in answer.text
         return answer.is_success
 
     for name, annotations in {"moved": MOVED, "plain": None, "back": MOVED | {INJECT: "false"}}.items():
-        plane.create(path, **workload(name, annotations))
+        plane.create(path, **workload(name, annotations, {}))
+    plane.create(path, **workload("labeled", {REPLACE: "db"}, {INJECT: "true"}))
     until(lambda: not is_admitted("moved", None))
     assert not is_admitted("moved", MOVED | {REPLACE: "db"}) and not is_admitted("moved", {REPLACE: MOVED[REPLACE]})
     assert not is_admitted("moved", {INJECT: "false", REPLACE: "-db@1, -api@1"})  # as in a rollback to a move back
     assert is_admitted("moved", MOVED) and is_admitted("moved", MOVED | {INJECT: "false"})
     assert is_admitted("plain", None) and is_admitted("plain", MOVED) and is_admitted("back", None)
+    assert not is_admitted("labeled", {REPLACE: "db"})
+    assert all(is_admitted("labeled", {REPLACE: "db"}, {INJECT: setting}) for setting in ("true", "false"))
 
 
 class StoreInPods(Store):

@@ -133,8 +133,10 @@ def _answer(response: dict[str, Any]) -> dict[str, Any]:
     return {"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response}
 
 
-def allow(body: Mapping[str, Any]) -> dict[str, Any]:
+def allow(body: Mapping[str, Any], *warnings: str) -> dict[str, Any]:
     response = {"uid": _any_request(body)["uid"], "allowed": True}
+    if warnings:
+        response["warnings"] = list(warnings)
     return _answer(response)
 
 
@@ -146,8 +148,7 @@ def deny(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
 
 def warn_of_denial(body: Mapping[str, Any], cause: str) -> dict[str, Any]:
     """Return the response that allows the workload of a review, although its pods would be denied."""
-    response = {"uid": _any_request(body)["uid"], "allowed": True, "warnings": [_denial_warning(cause)]}
-    return _answer(response)
+    return allow(body, _denial_warning(cause))
 
 
 def dropped_secrets(body: Mapping[str, Any]) -> dict[str, str]:

@@ -1,6 +1,7 @@
 """An update of a workload must not send pods back to an outdated Secret by omitting their annotations."""
 
 import threading
+import time
 
 import pytest
 from aiohttp.test_utils import TestClient, TestServer
@@ -69,7 +70,7 @@ async def test_dropping_a_changed_secret_is_denied(kind, left):
     assert "`safe move shop/db --back" in await refusal(template(left), history(2), kind)
 
 
-@pytest.mark.parametrize("route", ["/omissions", "/validate"])
+@pytest.mark.parametrize("route", ["/omissions", "/switch-off"])
 @pytest.mark.parametrize(
     "left",
     [
@@ -143,8 +144,17 @@ async def test_without_the_store_only_the_review_of_omissions_denies(code):
     """The API server skips that review for an update that only turns injection off."""
     assert "the store does not answer" in await refusal(template(), failing(code))
     turned_off = template({INJECT: "false", REPLACE: "api, db, unused"})
-    response = await response_to("/validate", turned_off, failing(code))
+    response = await response_to("/switch-off", turned_off, failing(code))
     assert response["allowed"] and "shop/db may be outdated" in response["warnings"][-1]
+
+
+async def test_a_slow_store_is_no_outage():
+    def after_the_timeout_of_other_reviews(name):
+        time.sleep(2.1)
+        return history(2)(name)
+
+    turned_off = template({INJECT: "false", REPLACE: "api, db, unused"})
+    assert "--back" in await refusal(turned_off, after_the_timeout_of_other_reviews, route="/switch-off")
 
 
 async def test_a_store_that_hangs_is_not_waited_for(monkeypatch):

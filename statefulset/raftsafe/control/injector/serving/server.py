@@ -58,8 +58,7 @@ _BACKLOG: Final = 1024
 """Each concurrent review has its own connection. One that the kernel drops is tried again only after a second."""
 
 OMISSION_TIMEOUT_SECONDS: Final = 8.0
-SWITCH_OFF_TIMEOUT_SECONDS: Final = 1.5
-"""How long the reviews of a workload wait for the store. The API server waits ten and two seconds for them."""
+"""How long the review of a workload waits for the store. The API server waits ten seconds for it."""
 
 DISRUPTION_TIMEOUT_SECONDS: Final = 10.0
 """How long the API server waits for the review of a disruption (base/control/webhook.yaml)."""
@@ -70,6 +69,7 @@ log = logging.getLogger("safe-control.webhook")
 
 
 _Handler = Callable[[web.Request], Awaitable[web.Response]]
+_Review = Callable[[dict[str, Any]], dict[str, Any]]
 ReadPolicies = Callable[[str, bool], Awaitable[Policies]]
 _CreateBundle = Callable[[str], Awaitable[None]]
 _FindChanged = Callable[[dict[str, Any], float], Awaitable[dict[str, str] | None]]
@@ -127,7 +127,6 @@ def application(
             policies = await _read_policies(read, request, body)
             decide = functools.partial(review_workload, body, injector, namespace, policies)
             answer = _within_budget(decide, body, warn_of_denial)
-            answer = await _with_outdated_secrets(answer, body, find_changed)
         except (ValueError, RecursionError) as error:
             return _bad_request(error)
         return _last_on_connection(answer)
@@ -144,7 +143,8 @@ def application(
     app.router.add_post("/mutate", mutate_and_close)
     app.router.add_post("/validate", validate)
     if find_changed is not None:
-        app.router.add_post("/omissions", _omission_handler(find_changed))
+        app.router.add_post("/omissions", _omission_handler(find_changed, _deny_unknown))
+        app.router.add_post("/switch-off", _omission_handler(find_changed, _allow_unknown))
     if find_prefix is not None:
         app.router.add_post("/execs", _exec_handler(find_prefix))
     if find_obstacles is not None:
@@ -185,37 +185,31 @@ def _log_outcome(reviewed: dict[str, Any], response: dict[str, Any]) -> None:
         log.info("pod %s in %s %s", pod_name, reviewed.get("namespace"), outcome)
 
 
-async def _with_outdated_secrets(
-    answer: dict[str, Any], body: dict[str, Any], find_changed: _FindChanged | None
-) -> dict[str, Any]:
-    """Deny an update that is known to go back to an outdated Secret, and otherwise return `answer`.
+def _omission_handler(find_changed: _FindChanged, if_unknown: _Review) -> _Handler:
+    """Return the handler that reviews a change of the Secrets that a workload replaces.
 
-    An update that only turns `inject` off gets no other review, so that it works during an outage.
+    `if_unknown` answers the review if the store cannot be asked.
     """
-    if find_changed is None or not answer["response"]["allowed"]:
-        return answer
-    changed = await find_changed(body, SWITCH_OFF_TIMEOUT_SECONDS)
-    if changed:
-        return deny(body, omissions.describe_changed(changed))
-    if changed is None:
-        answer["response"].setdefault("warnings", []).append(omissions.warn_of_unknown(dropped_secrets(body)))
-    return answer
-
-
-def _omission_handler(find_changed: _FindChanged) -> _Handler:
-    """Return the handler that reviews a change of the Secrets that a workload replaces."""
 
     async def handle(request: web.Request) -> web.Response:
         try:
             body = await _read_object(request)
             changed = await find_changed(body, OMISSION_TIMEOUT_SECONDS)
             if changed is None:
-                return _last_on_connection(deny(body, omissions.describe_unknown(dropped_secrets(body))))
+                return _last_on_connection(if_unknown(body))
             return _last_on_connection(deny(body, omissions.describe_changed(changed)) if changed else allow(body))
         except (ValueError, RecursionError) as error:
             return _bad_request(error)
 
     return handle
+
+
+def _deny_unknown(body: dict[str, Any]) -> dict[str, Any]:
+    return deny(body, omissions.describe_unknown(dropped_secrets(body)))
+
+
+def _allow_unknown(body: dict[str, Any]) -> dict[str, Any]:
+    return allow(body, omissions.warn_of_unknown(dropped_secrets(body)))
 
 
 def _exec_handler(find_prefix: _FindPrefix) -> _Handler:
