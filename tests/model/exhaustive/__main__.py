@@ -1,4 +1,7 @@
-"""Runs every sequence of commands from every kind of state: python -m tests.model.exhaustive [--depth N] [--state TEXT]."""
+"""Runs every sequence of commands from every kind of state, and prints a line for each state.
+
+A run that was stopped can be continued with --first.
+"""
 
 import argparse
 import asyncio
@@ -16,18 +19,22 @@ def run(state: str, depth: int) -> Findings:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser("python -m tests.model.exhaustive", description=__doc__)
     parser.add_argument("--depth", type=int, default=3, help="commands in a sequence")
     parser.add_argument("--state", default="", help="start only from the states whose names contain this text")
+    parser.add_argument("--first", type=int, default=1, help="skip the states before this number")
     options = parser.parse_args()
-    states = [state for state in STATES if options.state in state]
+    numbers = {state: number for number, state in enumerate(STATES, start=1)}
+    states = [state for state in STATES if options.state in state and numbers[state] >= options.first]
     if not states or options.depth < 1:
         parser.error(f"the depth must be at least 1, and the states are: {'; '.join(STATES)}")
     began, findings = time.monotonic(), Findings()
     # A worker that is not forked cannot import `run` from a package's __main__.
     with concurrent.futures.ProcessPoolExecutor(mp_context=multiprocessing.get_context("fork")) as pool:
-        for found in pool.map(run, states, [options.depth] * len(states)):
+        for state, found in zip(states, pool.map(run, states, [options.depth] * len(states)), strict=True):
             findings.add(found)
+            outcome = f"{found.sequences} sequences, {found.counts.total()} violations"
+            print(f"{numbers[state]} of {len(STATES)}, {state}: {outcome}", flush=True)
     for kind, count in findings.counts.most_common():
         state, *sequence = findings.shortest[kind]
         print(f"{kind} ({count} sequences)\n  from: {state}\n  then: {' | '.join(sequence)}")
