@@ -113,7 +113,7 @@ class Case(abc.ABC):
 
 
 class WrongValue(Case):
-    """It is undone wherever Kubernetes shows the failure in time. Otherwise, the put must have warned.
+    """It is undone wherever Kubernetes shows the failure in time. Otherwise, the user must be warned.
 
     If the pods only get the file, nothing can prove the value, and so its canary waits for a user.
     Of two pods that are restarted for a new value, only one starts with it.
@@ -128,6 +128,9 @@ class WrongValue(Case):
     def run(self) -> str:
         advice = self.put(self.program.wrong_token, "--canary")
         secret = self.wait_for_verdict()
+        # A busy store makes the plan after the put has ended, and so the warning comes from the command that it names.
+        require(f"safe rollout status {self.secret}" in advice, f"the put names no command: {advice}")
+        advice += " " + self.shared.safe("rollout", "status", self.secret, code=None)
         if self.way == Way.FILE:
             return self._undo_blocked(secret, advice)
         if canary := secret["canary"]:
@@ -142,19 +145,19 @@ class WrongValue(Case):
             return "undone after one pod"
         never_loads = self.way == Way.JOB
         looks_healthy = self.way in (Way.SIGNAL, Way.HTTP) and self.program not in (AT_ONCE, NEVER_READY)
-        require(never_loads or looks_healthy, f"it was not undone; the put said: {advice}")
+        require(never_loads or looks_healthy, f"it was not undone; safe said: {advice}")
         require(secret["untried"] == never_loads, f"untried is {secret['untried']}")
         cause = "Job" if never_loads else "raftsafe.io/verify"
-        require(self.name in advice and cause in advice, f"the put gave no warning: {advice}")
-        return "told at the put"
+        require(self.name in advice and cause in advice, f"there is no warning: {advice}")
+        return "warned"
 
     def _undo_blocked(self, secret: Any, advice: str) -> str:
         require((secret["canary"] or {}).get("is_blocked"), f"it is not blocked: {secret}")
-        require(self.name in advice and "raftsafe.io/notify" in advice, f"the put gave no warning: {advice}")
+        require(self.name in advice and "raftsafe.io/notify" in advice, f"there is no warning: {advice}")
         self.shared.safe("rollout", "status", self.secret, code=3)
         self.shared.safe("rollout", "undo", self.secret)
         self.wait_until_serving(OLD_TOKEN)
-        return "blocked, and told at the put"
+        return "blocked, and warned"
 
 
 class GoodValue(Case):

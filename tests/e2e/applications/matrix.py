@@ -5,7 +5,7 @@ The cases run concurrently, because most of their time is spent waiting.
 gunicorn and nginx run with common probes, and both present a token to a backend. The cases must end as follows:
 
 - A wrong value is undone, with all pods serving the old token, and after only one of two restarted pods has started
-  with it. Where no check can see the failure, the put must warn instead. If pods only get the file, the canary must
+  with it. Where no check can see the failure, `safe` must warn instead. If pods only get the file, the canary must
   also wait for a user.
 - A good value passes while the pods are drained, scaled or redeployed, with all pods serving the new token.
 - A late crash without a canary, with one replica and `Recreate`, is named by doctor, `rollout status` and an Event, and
