@@ -107,6 +107,8 @@ def patched(folder: Path, source: Path = ROOT, names: Sequence[str] = NAMES) -> 
             (site,) = root.glob("opt/raftsafe/lib/python3*/site-packages")
             install(name, source, site)
             _adapt_launchers(source, root / "opt/raftsafe")
+            if name == "sidecar" and source != ROOT:
+                _compile_safe_env(source, root / "opt/raftsafe/libexec/safe-env")
             for package in (each for each in PACKAGES if (site / each).is_dir()):
                 compiling = ["-m", "compileall", "-q", "--invalidation-mode", "unchecked-hash"]
                 run("chroot", root, "/opt/raftsafe/bin/python", *compiling, f"/{site.relative_to(root)}/{package}")
@@ -131,6 +133,11 @@ def _adapt_launchers(source: Path, prefix: Path) -> None:
         module, _, function = target.partition(":")
         lines = [interpreter_line, "import sys", f"from {module} import {function}", f"sys.exit({function}())"]
         launcher.write_text("\n".join(lines) + "\n", "utf-8")
+
+
+def _compile_safe_env(source: Path, program: Path) -> None:
+    """A sidecar writes the variables where the `safe-env` of its own commit looks for them."""
+    run("musl-gcc", "-std=gnu11", "-Os", "-static", "-s", "-o", program, _recipes(source) / "safe-env.c")
 
 
 def _built_earlier(name: str, project: dict[str, Any]) -> str:
