@@ -23,9 +23,11 @@ class Allowed:
 def _vault_annotations_count_however_true_is_spelled(found: Difference) -> bool:
     if not isinstance(found, InAdmission):
         return False
-    spelling = found.case.pod["metadata"].get("annotations", {}).get("vault.hashicorp.com/agent-inject")
-    if spelling not in ("1", "t", "T", "TRUE", "True"):
+    annotations = found.case.pod["metadata"].get("annotations", {})
+    if annotations.get("vault.hashicorp.com/agent-inject") not in ("1", "t", "T", "TRUE", "True"):
         return False
+    if found.is_rejected and "that receives the files" in found.new.rejection:
+        return "vault.hashicorp.com/agent-inject-containers" in annotations  # which leaves out a container of `env`
     if found.is_rejected:
         return "vault.hashicorp.com/" in found.new.rejection
     return all(each.endswith(" has secrets in /run/secrets/raftsafe") for each in found.lost)
