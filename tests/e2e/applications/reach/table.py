@@ -24,7 +24,8 @@ from ..load import say
 from . import changes, manifests
 from .rows import KILLS, Result, Row, all_rows, tables
 
-ROWS_AT_ONCE: Final = 12
+ROWS_AT_ONCE: Final = 6
+"""With twice as many, a slow host with two CPUs does not get their pods Ready in time."""
 STAGGER_SECONDS: Final = 4
 """The time between the starts of two rows, so that a small host need not start all pods at once."""
 
