@@ -34,6 +34,8 @@ class Intent:
     """The values that the applier has confirmed, or that were released without it. None without an applier."""
     undone: frozenset[bytes] = frozenset()
     """Those of the values that are gone that never passed a canary."""
+    settled_generated: frozenset[bytes] = frozenset()
+    """The generated values that all pods have had at some time."""
     pause: str = ""
     """Whether the version on trial is "paused" or "resumed". Empty if nobody has asked to pause it."""
     always_canary: bool | None = None

@@ -64,6 +64,8 @@ def only_a_passed_canary_reaches_all_pods(step: Step) -> None:
     on_trial = set(before.trial.fields.values()) - set(before.settled.fields.values() if before.settled else ())
     if after.record.deleted and (earlier := step.intent_before.before_deletion):
         on_trial -= set(earlier.written.values())  # it is deleted again with these, and the canary may repeat one
+    # An apply takes a missing generated field from the history, with or without the canary that has done so too.
+    on_trial -= step.intent_before.settled_generated
     # An applier goes on accepting the value for the pods of the canary, but no other pod uses it.
     only_accepted = after.settled.attributes.companions if after.settled.attributes.applier else ()
     leaked = on_trial & {value for field, value in after.settled.fields.items() if field not in only_accepted}

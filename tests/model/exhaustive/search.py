@@ -12,7 +12,7 @@ from raftsafe.node.store.rules import Action, Phase, state_of
 from . import canary_invariants, canary_steps, commands
 from .commands import COMMANDS, FAR_MS, OVERLAP, REFUSALS, SCHEDULE, TRIED
 from .intent import Intent
-from .invariants import CHECKS, Step, Violation
+from .invariants import CHECKS, Step, Violation, generated_values
 from .world import FIRST_POD, HOUR_MS, SECOND_MS, SECOND_POD, View, World, audit_lines
 
 ADVANCE, STEP = "the store advances the canary", "the store takes the next rotation step"
@@ -263,7 +263,10 @@ def _remembered(step: Step) -> Intent:
         left -= after.released | after.released_on_trial
     never_passed = left - before.released - set(before.settled.fields.values() if before.settled else ())
     gone, undone = (intent.gone | left) - after.values, (intent.undone | never_passed) - after.values
-    return intent.but(known=known, gone=gone, undone=undone)
+    settled_generated = step.intent_before.settled_generated
+    if after.settled and not after.settled.attributes.applier:  # whose copies may have a value that is on trial
+        settled_generated |= generated_values(after.settled)
+    return intent.but(known=known, gone=gone, undone=undone, settled_generated=settled_generated)
 
 
 async def search(state: str, depth: int) -> Findings:
