@@ -211,16 +211,17 @@ def template_requests(template: Mapping[str, Any], namespace: str, store: str, s
 
 def listed_for_replacement(text: str) -> list[str]:
     """Return the Secrets that this text of `replace-secrets` asks to replace, as they are written there."""
-    return [item for item in _items(text) if not item.startswith(NOT_REPLACED)]
+    return [item for item in list_items(text) if not item.startswith(NOT_REPLACED)]
 
 
 def listed_as_not_replaced(text: str) -> dict[str, str]:
     """Return the other Secrets in this text of `replace-secrets`, as they are written there, with their stamps."""
-    return dict(name_and_stamp(item) for item in _items(text) if item.startswith(NOT_REPLACED))
+    return dict(name_and_stamp(item) for item in list_items(text) if item.startswith(NOT_REPLACED))
 
 
-def _items(text: str) -> list[str]:
-    return text.replace(",", " ").split()
+def list_items(text: str) -> tuple[str, ...]:
+    """Split a list at commas and white space. YAML turns the line breaks of a folded block into spaces."""
+    return tuple(text.replace(",", " ").split())
 
 
 def as_not_replaced(name: str, stamp: str) -> str:

@@ -15,8 +15,8 @@ from raftsafe.cli.moves.request import Request, without_namespace
 from raftsafe.cli.moves.settings import Reach, Setting
 from raftsafe.cli.moves.values_file import nested
 from raftsafe.control.injector import restarters
-from raftsafe.control.injector.annotations import INJECT, PREFIX, REFERENCED, list_items, qualified_name
-from raftsafe.model.kube.pods import as_not_replaced, listed_for_replacement, name_and_stamp, names_any
+from raftsafe.control.injector.annotations import INJECT, PREFIX, REFERENCED, qualified_name
+from raftsafe.model.kube.pods import as_not_replaced, list_items, listed_for_replacement, name_and_stamp, names_any
 
 _SECRETS: Final = PREFIX + "secrets"
 _NOTIFY: Final = PREFIX + "notify"

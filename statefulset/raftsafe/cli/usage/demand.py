@@ -10,12 +10,13 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 from raftsafe.control.injector import merge, vault
-from raftsafe.control.injector.annotations import INJECT, PREFIX, PodDenied, list_items
+from raftsafe.control.injector.annotations import INJECT, PREFIX, PodDenied
 from raftsafe.model.api.answers import Secret
 from raftsafe.model.kube import kube_paths
 from raftsafe.model.kube import pods as specs
 from raftsafe.model.kube.documents import Document
 from raftsafe.model.kube.pod import decode
+from raftsafe.model.kube.pods import list_items
 from raftsafe.sidecar.wire import names
 
 _WORD: Final = re.compile(r"[a-z0-9./-]+")

@@ -23,7 +23,7 @@ from typing import Any, Final
 from raftsafe.control.injector.entrypoint import Entrypoint
 from raftsafe.control.injector.entrypoint import parse as parse_entrypoint
 from raftsafe.model import quantity
-from raftsafe.model.kube.pods import NOT_REPLACED, listed_as_not_replaced, listed_for_replacement
+from raftsafe.model.kube.pods import NOT_REPLACED, list_items, listed_as_not_replaced, listed_for_replacement
 from raftsafe.sidecar.settings import notify_rule, render_rules, replacement
 from raftsafe.sidecar.settings.render_rules import RenderRule
 from raftsafe.sidecar.wire.names import is_secret
@@ -179,11 +179,6 @@ def parse_bytes(text: str) -> int:
     if not 0 < (amount := parse_quantity(text)) <= MAX_QUANTITY:
         raise ValueError(_NOT_A_QUANTITY)
     return math.ceil(amount)
-
-
-def list_items(text: str) -> tuple[str, ...]:
-    """Split a list at commas and white space. YAML turns the line breaks of a folded block into spaces."""
-    return tuple(text.replace(",", " ").split())
 
 
 def _parse_mode(text: str) -> str:

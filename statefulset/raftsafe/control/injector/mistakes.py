@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from raftsafe.control.injector import entrypoint, needs, pod_files, pods, restored, signals, variables
-from raftsafe.control.injector.annotations import PREFIX, REPLACE_SECRETS, VARIABLES, Options, list_items
+from raftsafe.control.injector.annotations import PREFIX, REPLACE_SECRETS, VARIABLES, Options
 from raftsafe.control.injector.pods import Pod
-from raftsafe.model.kube.pods import replacement_of
+from raftsafe.model.kube.pods import list_items, replacement_of
 
 _SWITCHES: Final = frozenset({"true", "yes", "on", "enabled", "all", "auto"})
 """Valid names of Secrets, which are more likely meant to turn replacement on."""

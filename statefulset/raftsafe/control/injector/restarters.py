@@ -9,10 +9,10 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from raftsafe.control.injector import implied, pods, restart
-from raftsafe.control.injector.annotations import list_items
 from raftsafe.control.injector.pods import Pod
 from raftsafe.control.injector.replacement import secret_names
 from raftsafe.model.kube.documents import MutableDocument
+from raftsafe.model.kube.pods import list_items
 from raftsafe.model.kube.workloads import RESTARTED_AT
 
 WAVE: Final = "wave.pusher.com/update-on-config-change"
