@@ -35,9 +35,9 @@ def main() -> int:
             findings.add(found)
             outcome = f"{found.sequences} sequences, {found.counts.total()} violations"
             print(f"{numbers[state]} of {len(STATES)}, {state}: {outcome}", flush=True)
-    for kind, count in findings.counts.most_common():
-        state, *sequence = findings.shortest[kind]
-        print(f"{kind} ({count} sequences)\n  from: {state}\n  then: {' | '.join(sequence)}")
+            for kind, count in found.counts.most_common():
+                _, *sequence = found.shortest[kind]
+                print(f"  {kind} ({count} sequences), for example: {' | '.join(sequence)}", flush=True)
     print(
         f"{findings.sequences} sequences of up to {options.depth} of {len(COMMANDS)} commands from {len(states)} "
         f"states in {time.monotonic() - began:.0f} s: {findings.counts.total()} violations"
