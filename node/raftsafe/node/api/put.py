@@ -102,9 +102,10 @@ def _with_kept_settings(record: Record, body: requests.Put, now_ms: int) -> requ
     base = record if body.canary or is_first else record.settled()
     change = kept.rotation_settings(base.attributes, body, body.fields)
     if record.differs_by_pod and not body.keep_window:
-        # The put discards the version that waits, so it takes the window of the one that pods have, if they have any.
-        in_use = record.released()
-        not_before_ms, expires_ms = (in_use if in_use.is_valid(now_ms) else record).attributes.window
+        # The put discards a version that is on trial or scheduled, and its window with it. A version that only waits
+        # for the applier was acknowledged for all pods, so its window holds however slow the applier is.
+        valid = (version for version in (record.settled(), record.released()) if version.is_valid(now_ms))
+        not_before_ms, expires_ms = next(valid, record).attributes.window
         change = change.over(Attributes(not_before_ms=not_before_ms, expires_ms=expires_ms))
     return replace(body, keep_window=True, **change.given())
 

@@ -13,6 +13,7 @@ from ....fakes.plans import plan_of
 
 NAME = "shop/db"
 PATH = f"/v1/secrets/{NAME}"
+LATER_MS = 4_000_000_000_000
 SETTINGS = {"generate": {"password": "[a-z]{20}"}, "overlap": "1h", "applier": "shop/applier", "grants": ["shop/*"]}
 
 
@@ -116,6 +117,22 @@ async def test_unused_password_is_retired_while_pods_still_hold_up_a_later_chang
     await db.step()
     assert db.accepted == {in_use, newest}
     assert db.record.rotation.waits_for_pods
+
+
+@pytest.mark.parametrize(("released", "waiting"), [(LATER_MS, None), (None, LATER_MS), (LATER_MS, LATER_MS + 1)])
+@pytest.mark.parametrize("canary", [False, True])
+async def test_put_keeps_an_expiry_that_waits_for_the_applier(db, released, waiting, canary):
+    await db.put(expires_ms=released)
+    await db.put(confirmed=False, expires_ms=waiting)
+    await db.put(canary=canary)
+    assert db.record.attributes.expires_ms == waiting
+
+
+async def test_put_discards_the_window_of_a_scheduled_version_that_waits_for_the_applier(db):
+    await db.put(expires_ms=LATER_MS)
+    await db.put(confirmed=False, not_before_ms=LATER_MS, expires_ms=None)
+    password = await db.put()
+    assert (db.files("web")["password"], db.record.attributes.window) == (password, (None, LATER_MS))
 
 
 async def test_force_makes_room_for_a_fourth_password(db):
