@@ -143,11 +143,17 @@ def before(installer: Installer) -> dict[str, Any]:
 
 
 @pytest.fixture(scope="module")
-def release(installer: Installer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
+def service_network(installer: Installer) -> Iterator[None]:
+    """Runs the tests in a machine's network, from which Services can be reached."""
+    with installer.lab.machines[0].inside.visiting_network():
+        yield
+
+
+@pytest.fixture(scope="module")
+def release(installer: Installer, service_network: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
     """A Helm release that the old `safe` has moved to the store, and whose Secret is deleted."""
     lab, folder = installer.lab, tmp_path_factory.mktemp("release")
     report.load_images(lab)
-    lab.machines[0].inside.enter_network()  # from which the Service can be reached
     release = Release(Namespace(Store(lab), "upgrade", PATIENCE), Chart("RollingUpdate"), folder)
     release.install()
     release.set_values(existingSecret="db")

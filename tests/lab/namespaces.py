@@ -1,9 +1,9 @@
 """The namespaces of the hub or of a machine, and the control groups of the machines."""
 
 import contextlib
-import ctypes
 import dataclasses
 import os
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -34,8 +34,17 @@ class Namespaces:
     def enter_network(self) -> None:
         """Move the calling thread, and the threads and processes that it starts, into their network namespace."""
         with (self.proc / "ns" / "net").open() as namespace:
-            if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
-                raise OSError(ctypes.get_errno(), "setns failed")
+            os.setns(namespace, os.CLONE_NEWNET)
+
+    @contextlib.contextmanager
+    def visiting_network(self) -> Iterator[None]:
+        """Like `enter_network`, for a thread that lives on. It would be cut off for good if the machine lost power."""
+        with Path("/proc/thread-self/ns/net").open() as home:
+            self.enter_network()
+            try:
+                yield
+            finally:
+                os.setns(home, os.CLONE_NEWNET)
 
     def start(self, log: Path, *words: str | Path) -> None:
         """In the background, until the namespaces end."""

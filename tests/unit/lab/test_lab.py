@@ -3,11 +3,14 @@
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
+from ...fakes.namespaces import unshare
 from ...lab import host
 from ...lab.lab import MARKER, Lab
+from ...lab.namespaces import Namespaces
 from ...lab.volume import Volume
 
 HUB_ONLY = """
@@ -32,6 +35,18 @@ def test_a_directory_of_the_host_is_never_frozen(tmp_path, monkeypatch):
     monkeypatch.setattr(subprocess, "Popen", lambda *_, **__: pytest.fail("fsfreeze would have been started"))
     with pytest.raises(host.LabError, match="not a volume of the lab"), Volume("m1", tmp_path).frozen():
         pass
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="this needs root, to enter a network namespace")
+def test_a_thread_returns_from_a_network_that_it_visits(tmp_path):
+    own = Path("/proc/thread-self/ns/net")
+    home = own.readlink()
+    command = [*unshare("--net"), "sh", "-c", "echo; exec cat"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as machine:
+        machine.stdout.readline()
+        with Namespaces(Path(f"/proc/{machine.pid}"), tmp_path).visiting_network():
+            assert own.readlink() != home
+    assert own.readlink() == home
 
 
 def test_a_process_that_has_the_id_of_a_crashed_lab_is_left_alone(tmp_path):
