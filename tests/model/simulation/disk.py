@@ -251,8 +251,8 @@ class MemorySnapshots:
         return written
 
     def finish(self, meta: SnapshotMeta, machine: Any) -> Any:
-        assert self._receiving is not None and self._receiving[0] == meta
-        data = bytes(self._receiving[1])
+        """As SnapshotFolder.finish, this takes whatever was received last, which may be part of a newer snapshot."""
+        data = bytes(self._receiving[1]) if self._receiving else None
         self._receiving = None
         if not _intact(meta, data):
             raise BrokenSnapshot("not the one announced")

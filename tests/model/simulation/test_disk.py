@@ -1,4 +1,4 @@
-"""The WAL on a disk that distinguishes a process crash from a power loss."""
+"""The WAL on a disk that distinguishes a process crash from a power loss, and the snapshots on it."""
 
 import contextlib
 import random
@@ -6,9 +6,11 @@ from unittest import mock
 
 import pytest
 
+from raftsafe.node.raft.interfaces import SnapshotMeta
+from raftsafe.node.raft.snapshot import BrokenSnapshot
 from raftsafe.node.raft.wal import Wal
 
-from .disk import Died, MemoryFiles, PlainKeys
+from .disk import Died, MemoryFiles, MemorySnapshots, PlainKeys
 
 
 def test_unsynced_data_of_a_killed_process_is_synced_before_it_counts() -> None:
@@ -57,3 +59,13 @@ def test_rewriting_the_log_is_atomic(power: bool) -> None:
         whole = ("me", 3, "other", log.entries)
         assert again.member == "new" or (again.member, found.term, found.vote, found.entries) == whole
     assert members == {"me", "new"}
+
+
+def test_snapshot_that_is_overwritten_before_its_installation_is_refused_as_on_a_real_disk() -> None:
+    source, target = MemorySnapshots(), MemorySnapshots()
+    older, newer = (source.save(SnapshotMeta(index, 1, (), 0, b""), [bytes(index)]) for index in (7, 9))
+    for meta in (older, newer):
+        target.receive(meta, 0, source.read(meta, 0, meta.size))
+    with pytest.raises(BrokenSnapshot):
+        target.finish(older, machine=None)
+    assert target.latest() is None

@@ -76,6 +76,20 @@ def test_received_snapshot_is_verified_before_it_is_stored(tmp_path: Path) -> No
     assert target.latest() == meta
 
 
+def test_snapshot_that_is_overwritten_before_its_installation_is_refused(tmp_path: Path) -> None:
+    """Pieces of a newer snapshot may already wait for the thread when the last piece of this one is written."""
+    source, target = SnapshotFolder(tmp_path / "a", KEYS), SnapshotFolder(tmp_path / "b", KEYS)
+    older, newer = save(source, 7), save(source, 9)
+    send(source, target, older)
+    send(source, target, newer)
+    with pytest.raises(BrokenSnapshot):
+        target.finish(older, Machine())
+    assert target.latest() is None
+    send(source, target, newer)
+    target.finish(newer, Machine())
+    assert target.latest() == newer
+
+
 def test_partial_files_from_a_crash_are_deleted(tmp_path: Path) -> None:
     (tmp_path / "saving.part").write_bytes(b"half")
     SnapshotFolder(tmp_path, KEYS).load(Machine(), log_base=0)
