@@ -102,8 +102,9 @@ def _with_kept_settings(record: Record, body: requests.Put, now_ms: int) -> requ
     base = record if body.canary or is_first else record.settled()
     change = kept.rotation_settings(base.attributes, body, body.fields)
     if record.differs_by_pod and not body.keep_window:
-        # The put discards a version that is on trial or scheduled, and its window with it. A version that only waits
-        # for the applier was acknowledged for all pods, so its window holds however slow the applier is.
+        # The put discards a version that is on trial, and its window with it. One that waits for the applier was
+        # acknowledged for all pods, so its window is kept. If it is outside that window, the put takes the window of
+        # the version that pods still have, if they have any.
         valid = (version for version in (record.settled(), record.released()) if version.is_valid(now_ms))
         not_before_ms, expires_ms = next(valid, record).attributes.window
         change = change.over(Attributes(not_before_ms=not_before_ms, expires_ms=expires_ms))
